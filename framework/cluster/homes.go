@@ -15,8 +15,8 @@ import (
 const moveTimeout = 10 * time.Second
 
 // Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
-// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader or the station
-// does not respond; errs.Unknown if the new home does not open the object in time.
+// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, or if the station or the
+// current home does not respond; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
 	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
 		return err
@@ -35,6 +35,11 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 			"Station %q is drained and does not accept objects. Run \"station cluster drain %[1]s --undo\" first.", to)
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
 		return homeDown("Station %q is not responding. The object was not moved.", to)
+	}
+	// The new home does not wait long for a silent station, so the old home's newest commits would become conflicts.
+	if home := n.peer(n.Home(object)); home != nil && !home.responds(ctx) {
+		return homeDown("Station %q, which runs the object, is not responding. The object was not moved, because it could lose its "+
+			"latest changes. Wait until the station returns or its objects are taken over.", home.id)
 	}
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err

@@ -152,6 +152,25 @@ func TestMove(t *testing.T) {
 	}
 }
 
+// TestMoveFromSilentHome checks that a move does not become a failover, which would leave the home's newest commits behind.
+func TestMoveFromSilentHome(t *testing.T) {
+	t.Parallel()
+	a := bootstrap(t)
+	a.stop()
+	a.settings.TakeoverDelay = time.Hour
+	a.start()
+	a.adopt(1)
+	b := a.join()
+	a.until("the stations are connected", a.reaches("station2"))
+	if err := a.Move(t.Context(), "o00", "station2"); err != nil {
+		t.Fatal(err)
+	}
+	b.stop()
+	if err := a.Move(t.Context(), "o00", "station1"); !errs.Is(err, errs.Unavailable) || a.Home("o00") != "station2" {
+		t.Errorf("got %v and the home %s, want Unavailable and station2", err, a.Home("o00"))
+	}
+}
+
 // TestDrain checks that a drained station has no objects, even after a restart, until the drain is undone.
 func TestDrain(t *testing.T) {
 	t.Parallel()
