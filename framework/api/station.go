@@ -76,6 +76,7 @@ func toSummary(s health.Summary) apitypes.HealthSummary {
 		Message:  s.Sentence,
 		Problems: convertAll(s.Reasons, toProblem),
 		Omitted:  s.Others,
+		Notes:    s.Notes,
 	}
 }
 

@@ -78,7 +78,8 @@ type HealthSummary struct {
 	Problems []Problem `json:"problems"` // worst first, at most 100
 	Omitted  int       `json:"omitted"`  // problems that are not listed
 
-	LastBackup Time `json:"last_backup,omitzero"` // when the last good scheduled backup started
+	Notes      []string `json:"notes,omitempty"`      // facts that are worth knowing but are not problems
+	LastBackup Time     `json:"last_backup,omitzero"` // when the last good scheduled backup started
 }
 
 // Problem is an item in a HealthSummary.

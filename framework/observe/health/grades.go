@@ -11,7 +11,8 @@ type Summary struct {
 	Grade    Grade  // the worst grade among the reasons; OK if there are none
 	Sentence string // a human-readable summary
 	Reasons  []Reason
-	Others   int // number of reasons omitted from Reasons
+	Others   int      // number of reasons omitted from Reasons
+	Notes    []string // sorted and without duplicates; see Note
 }
 
 // Grade is the severity of a problem.
@@ -36,6 +37,10 @@ type Reason struct {
 	Since   time.Time  `json:"since,omitzero"`   // zero if unknown
 	Weight  uint64     `json:"weight,omitempty"` // orders reasons of the same kind and grade; higher is worse
 }
+
+// Note returns a fact that the operator should know but that is not a problem. A note affects neither the grade nor the alerts. Summarize
+// lists it once, even if several stations report it.
+func Note(text string) Reason { return Reason{Grade: OK, Problem: text} }
 
 // Text returns the problem followed by the advice.
 func (r *Reason) Text() string {

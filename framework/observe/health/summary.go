@@ -49,6 +49,15 @@ const maxPhrases = 3
 
 // Summarize sorts and deduplicates the reasons from all stations, and summarizes them in one sentence.
 func Summarize(reasons []Reason) Summary {
+	var notes []string
+	for i := range reasons {
+		if reasons[i].Grade == OK {
+			notes = append(notes, reasons[i].Problem)
+		}
+	}
+	slices.Sort(notes)
+	notes = slices.Compact(notes)
+	reasons = slices.DeleteFunc(reasons, func(r Reason) bool { return r.Grade == OK })
 	slices.SortFunc(reasons, worse)
 	type subject struct {
 		kind ReasonKind
@@ -62,10 +71,10 @@ func Summarize(reasons []Reason) Summary {
 		return duplicate
 	})
 	if len(reasons) == 0 {
-		return Summary{Grade: OK, Sentence: "No problems found."}
+		return Summary{Grade: OK, Sentence: "No problems found.", Notes: notes}
 	}
 	listed := min(len(reasons), maxReasons)
-	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
+	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed, Notes: notes}
 }
 
 // Subject returns the object or host name that a reason refers to. If there is none, it returns the reason's station.

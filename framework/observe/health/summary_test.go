@@ -49,6 +49,18 @@ func TestSentence(t *testing.T) {
 	}
 }
 
+// TestNotes checks that a note is listed once and is not a problem.
+func TestNotes(t *testing.T) {
+	s := Summarize([]Reason{Note("B."), Note("A."), Note("B.")})
+	if s.Grade != OK || s.Sentence != "No problems found." || len(s.Reasons) != 0 || strings.Join(s.Notes, " ") != "A. B." {
+		t.Errorf("only notes: %+v", s)
+	}
+	s = Summarize([]Reason{Note("A."), {Kind: ReasonDisk, Grade: Warning, Station: "s1"}})
+	if s.Grade != Warning || s.Sentence != "The disk on s1 is almost full." || len(s.Reasons) != 1 || len(s.Notes) != 1 {
+		t.Errorf("a note and a problem: %+v", s)
+	}
+}
+
 // TestDiskReasons checks that a disk counts as almost full only if both its free fraction and its free bytes are low.
 func TestDiskReasons(t *testing.T) {
 	for _, c := range []struct {

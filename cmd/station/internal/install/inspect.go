@@ -20,6 +20,7 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
 )
@@ -143,6 +144,7 @@ func (in *installation) chooseSettings(ctx context.Context, domain string) ([]by
 		}
 		in.newSettings = []byte(strings.ReplaceAll(settingsTemplate, "@DOMAIN@", domain))
 		in.notes = append(in.notes, termsNotice)
+		in.checkBackups(folder+"/backups", folder+"/data")
 		return in.newSettings, nil
 	case errors.Is(err, fs.ErrPermission) && os.Geteuid() != 0:
 		in.notes = append(in.notes, "Only root can read "+folder+", so this dry run assumes that it contains valid settings.")
@@ -159,8 +161,16 @@ func (in *installation) chooseSettings(ctx context.Context, domain string) ([]by
 	case c.Domain != domain:
 		in.problemf("this station is installed as %s; use that name, or set domain = %q in %s to rename the station",
 			c.Domain, domain, SettingsFile)
+	case !c.Storage.Shared:
+		in.checkBackups(c.Backup.To, c.Data)
 	}
 	return settings, nil
+}
+
+func (in *installation) checkBackups(to, data string) {
+	if schedule.SharesDisk(to, data) {
+		in.notes = append(in.notes, schedule.SameDiskNote)
+	}
 }
 
 // checkPorts records a problem for each TCP address in the settings that is unavailable. It skips ownPorts, which

@@ -24,7 +24,7 @@ const maxProblems = 3; // shown initially, so that the charts stay visible
 
 function HealthSummary() {
   const [all, setAll] = useState(false);
-  const { state, message, problems, omitted, last_backup } = summary.value;
+  const { state, message, problems, omitted, notes = [], last_backup } = summary.value;
   const shown = all ? problems : problems.slice(0, maxProblems);
   const more = problems.length - maxProblems + omitted;
   return html`<header class="health ${tones[state]} ${all ? 'all' : ''}">
@@ -33,6 +33,7 @@ function HealthSummary() {
       ${shown.map(problem => html`<${Problem} key=${problem.kind + (problem.object_id || problem.station_id)} problem=${problem} />`)}
       ${all && omitted > 0 && html`<li>${number(omitted)} more not shown</li>`}
     </ul>
+    ${notes.map(note => html`<p class="remark" key=${note}><small>${note}</small></p>`)}
     ${last_backup && html`<p class="backup"><small>Last good backup: ${ago(new Date(last_backup))}</small></p>`}
     ${
       more > 0 &&
