@@ -166,6 +166,7 @@ var publicCodes = map[string]map[string]string{
 		"shared_storage":  "The operation is not available on shared storage, where stations join and place objects by themselves.",
 		"watch_on":        "A station with an explicit watch = true cannot create a cluster. Remove the setting and restart.",
 		"no_lease":        "The station has no lease on its shared storage right now. Try again, or use another station.",
+		"database_behind": "The shared database lacks changes that it had confirmed. Run `station health`.",
 		"stopping":        "The station is shutting down. Try again after it has restarted.",
 		"storage_behind":  "Too many changes are waiting to be written to storage. Try again shortly.",
 		"storage_down":    "The storage plugin is down and is being restarted. Try again shortly.",

@@ -74,6 +74,9 @@ func (g *Gate) serveClosed(x *exchange) error {
 	ownHost := x.AtDomain || x.checkHost() == nil && !isSiteOnLocalhost(x.r.Host)
 	operator := ownHost && x.isLocal()
 	path := x.path()
+	if operator && x.r.Method == http.MethodDelete && path == "/api/losses" && x.r.URL.RawQuery == "" && g.candidate.Status().Behind {
+		return g.acceptLoss(x)
+	}
 	if !ownHost || x.r.Method != http.MethodGet && x.r.Method != http.MethodHead {
 		path = ""
 	}
@@ -98,6 +101,19 @@ func (g *Gate) serveClosed(x *exchange) error {
 		e.Message = g.candidate.Status().String() + " Nothing was changed."
 	}
 	return e
+}
+
+// acceptLoss serves DELETE /api/losses while the database is behind.
+func (g *Gate) acceptLoss(x *exchange) error {
+	x.Sender = senderOf(x.r)
+	if x.Sender != sameOrigin {
+		return x.crossSiteError()
+	}
+	if err := g.candidate.AcceptLoss(x.r.Context()); err != nil {
+		return err
+	}
+	x.sendJSON(http.StatusOK, &apitypes.Confirmation{Message: "Accepted the loss. All stations continue with the database as it is."})
+	return nil
 }
 
 // leasedWriter is a response writer that stops sending a response if the lease ends before the response is complete, because another

@@ -32,6 +32,8 @@ type link struct {
 	mu    sync.Mutex
 	err   error         // fails every call before it reaches storage
 	delay time.Duration // delays each response
+
+	stale uint64 // the leases up to this epoch are from before a failover
 }
 
 func (l *link) set(err error, delay time.Duration) {
@@ -61,6 +63,9 @@ func (l *link) call(ctx context.Context, f func() error) error {
 func (l *link) Roster(ctx context.Context) (roster storage.Roster, err error) {
 	err = l.call(ctx, func() (err error) {
 		roster, err = l.Leaser.Roster(ctx)
+		for i := range roster.Leases {
+			roster.Leases[i].Stale = roster.Leases[i].Epoch <= l.stale
+		}
 		return err
 	})
 	return roster, err
@@ -160,6 +165,33 @@ func TestOtherDatabaseNeedsConfirmation(t *testing.T) {
 				t.Fatal(err)
 			}
 			<-term
+		})
+	}
+}
+
+// TestFailoverWaitsForEveryHolder checks that no station starts a term on a new server before the others have had time to reject it.
+func TestFailoverWaitsForEveryHolder(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		inBubble(t, func(t *testing.T, db *storagetest.Memory, a, _ *station) {
+			b := newStation(t, db, "b", duration)
+			for _, s := range []*station{a, b} {
+				term := <-s.start(t)
+				term.cancel(errExpired)
+				<-term.stopped
+				s.link.stale = 2
+			}
+			began, next := time.Now(), a.start(t)
+			time.Sleep(duration / 2)
+			if len(next) > 0 || !a.Status().Peers {
+				t.Fatalf("the station has %d terms and the status %q", len(next), a.Status())
+			}
+			if returns {
+				<-b.start(t)
+			}
+			<-next
+			if took := time.Since(began); took < duration != returns {
+				t.Errorf("the term started after %v; the other station has returned: %v", took, returns)
+			}
 		})
 	}
 }

@@ -204,9 +204,12 @@ func (s *Shards) watch() error {
 	t := s.term
 	roster, err := t.store.Roster(t.ctx)
 	if err != nil {
+		if failed(err).Behind {
+			t.cancel(err)
+		}
 		return err
 	}
-	if own, _ := roster.Of(s.station); own.Holder != t.candidate.claim.Holder {
+	if own, _ := roster.Of(s.station); own.Holder != t.candidate.claim.Holder || own.Stale {
 		t.cancel(errRevoked)
 		return errRevoked
 	}

@@ -86,7 +86,7 @@ func (t *Term) keep() {
 	}
 	if cause := context.Cause(t.ctx); !errors.Is(cause, errReleased) {
 		cause = cmp.Or(failure, cause)
-		t.candidate.status.Store(&Status{Problem: describe(cause)})
+		t.candidate.status.Store(&Status{Problem: failed(cause).Problem})
 		t.candidate.log.Error("station lost the lease and is no longer serving", "error", cause)
 	}
 }

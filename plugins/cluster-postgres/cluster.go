@@ -44,7 +44,7 @@ func (c *Cluster) Info() plugin.Info { return c.info }
 func (c *Cluster) Configure(_ context.Context, config plugin.Config) error {
 	v, err := c.info.Options.Parse(config.Options)
 	if err == nil {
-		c.db, err = storagepostgres.NewClient(v)
+		c.db, err = storagepostgres.NewClient(config.DataDir, v)
 	}
 	return err
 }

@@ -12,12 +12,14 @@ import (
 // connections, and is safe for concurrent use.
 type Client struct{ d *database }
 
-// NewClient returns a Client for the values of the storage's options. It does not connect.
-func NewClient(v plugin.Values) (*Client, error) {
-	d, err := open(v)
+// NewClient returns a Client for the storage's data folder and the values of its options. It does not connect. The Client uses only a
+// server that has the station's latest term.
+func NewClient(dir string, v plugin.Values) (*Client, error) {
+	d, err := open(dir, v, nil)
 	if err != nil {
 		return nil, err
 	}
+	d.progress.Load().writes = 0 // the storage plugin may have been overwriting these digits
 	return &Client{d}, nil
 }
 

@@ -41,8 +41,6 @@ func parseURL(url string, timeout time.Duration) (*pgxpool.Config, error) {
 		// Divide the timeout among the hosts so that an unresponsive host leaves time to try the others.
 		c.ConnectTimeout = timeout / time.Duration(countHosts(&c.Config))
 	}
-	// This overrides target_session_attrs, because a station always needs a server that accepts writes.
-	c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	c.OnNotice = recordWarning
 	c.RuntimeParams["client_encoding"] = "UTF8" // the server's messages would otherwise use the database's encoding
 	if c.RuntimeParams["application_name"] == "" {

@@ -44,7 +44,7 @@ func sharedServer(t *testing.T) *pgtest.Server {
 // unleased opens a database without acquiring the lease. The database stays open until the test ends. The options are name-value pairs.
 func unleased(t *testing.T, url string, options ...string) kv.SharedDB {
 	t.Helper()
-	db, err := open(values(t, url, options...))
+	db, err := open(t.TempDir(), values(t, url, options...), nil)
 	must(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	return db

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Errors from pgx quote the user, database and host, all of which come from the connection URL. To keep the URL out of messages and logs,
@@ -22,6 +23,9 @@ import (
 func unavailable(err error) error {
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(server.Message, leaseLost) {
 		return errLeaseLost()
+	}
+	if behind, ok := errors.AsType[behindError](err); ok {
+		return errs.New(errs.Unavailable, storage.CodeBehind, "%s", behind)
 	}
 	described := errs.New(errs.Unavailable, "", "%s", describe(err))
 	if slices.Contains(settingsCodes, sqlState(err)) || is[*tls.CertificateVerificationError](err) {

@@ -47,7 +47,7 @@ func TestInvalidURL(t *testing.T) {
 		"postgres://hush/hush?sslmode=verify-full&sslrootcert=/hush.crt": "cannot be read: no such file",
 	} {
 		t.Run(url, func(t *testing.T) {
-			_, err := open(values(t, url))
+			_, err := open(t.TempDir(), values(t, url), nil)
 			wantError(t, err, errs.Invalid, want)
 		})
 	}
@@ -55,7 +55,7 @@ func TestInvalidURL(t *testing.T) {
 
 func TestInvalidOptions(t *testing.T) {
 	for _, c := range [][2]string{{"schema", ""}, {"schema", "Shop"}, {"schema", strings.Repeat("s", 64)}, {"timeout", "0"}} {
-		_, err := open(values(t, "postgres://hush/hush", c[0], c[1]))
+		_, err := open(t.TempDir(), values(t, "postgres://hush/hush", c[0], c[1]), nil)
 		wantError(t, err, errs.Invalid, "The "+c[0]+" option")
 	}
 }

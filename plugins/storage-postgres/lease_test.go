@@ -3,6 +3,8 @@
 package storagepostgres
 
 import (
+	"crypto/rand"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -75,6 +77,7 @@ func TestLostWritesAreNoticed(t *testing.T) {
 			db := connect(t, url)
 			must(t, put(db, "a", "1"))
 			must(t, db.Renew(t.Context()))
+			must(t, db.View(func(kv.Reader) error { return nil })) // a new connection would be rejected instead
 			pgtest.Exec(t, url, rollback)
 			wantError(t, db.Renew(t.Context()), errs.StaleEpoch, "earlier state")
 			wantError(t, put(db, "b", "1"), errs.StaleEpoch, "earlier state")
@@ -154,4 +157,84 @@ func TestLeaseEndsWithItsServer(t *testing.T) {
 	db := connect(t, url)
 	pgtest.Exec(t, url, `UPDATE station.lease SET server = server - interval '1 second'`)
 	wantError(t, db.Renew(t.Context()), errs.StaleEpoch, "restarted")
+}
+
+// resume opens a database with the given data folder, and tries to acquire a lease for a new station.
+func resume(t *testing.T, dir, url string) (*database, error) {
+	t.Helper()
+	db, err := open(dir, values(t, url, "timeout", "5m"), nil)
+	must(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	_, err = db.Acquire(t.Context(), "", storage.Claim{Holder: rand.Text(), Station: id.Station(rand.Text())})
+	return db, err
+}
+
+func TestServerThatIsBehind(t *testing.T) {
+	t.Parallel()
+	for name, rollback := range map[string]string{
+		"the last write":      `UPDATE station.ended SET writes = writes - 1`,
+		"the term":            `DELETE FROM station.ended`,
+		"another holder":      `UPDATE station.ended SET holder = 'other'`,
+		"a schema from 0.1.0": `DROP TABLE station.ended, station.loss`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, url := t.TempDir(), pgtest.Database(t)
+			db, err := resume(t, dir, url)
+			must(t, err)
+			must(t, put(db, "a", "1"))
+			must(t, db.Release(t.Context()))
+			unaware := join(t, url, "unaware")
+			must(t, put(unaware, "b", "1"))
+			pgtest.Exec(t, url, rollback)
+
+			db, err = resume(t, dir, url)
+			wantError(t, err, errs.Unavailable, "earlier state")
+			wantError(t, put(unaware, "b", "2"), errs.StaleEpoch, "earlier state")
+			_, err = resume(t, t.TempDir(), url)
+			wantError(t, err, errs.Unavailable, "earlier state")
+			for _, want := range []int{1, 0} {
+				if n, err := db.AcceptLosses(t.Context(), ""); n != want || err != nil {
+					t.Fatalf("AcceptLosses = %d, %v; want %d", n, err, want)
+				}
+			}
+			_, err = resume(t, dir, url)
+			must(t, err)
+		})
+	}
+}
+
+// TestOtherDatabaseIsNotMarked checks that a wrong URL cannot stop the stations of an unrelated database.
+func TestOtherDatabaseIsNotMarked(t *testing.T) {
+	t.Parallel()
+	dir, other := t.TempDir(), pgtest.Database(t)
+	owner := join(t, other, "owner")
+	_, err := resume(t, dir, pgtest.Database(t))
+	must(t, err)
+	_, err = resume(t, dir, other)
+	must(t, err)
+	must(t, put(owner, "a", "1"))
+}
+
+func TestLossIsAcceptedForOneServer(t *testing.T) {
+	t.Parallel()
+	current := pgtest.New(t, "fsync = off")
+	dir, url := t.TempDir(), current.Database(t)
+	join(t, url, "founder")
+	first, second := current.Copy(t, 0), current.Copy(t, 0)
+	first.Start(t)
+	second.Start(t)
+	_, err := resume(t, dir, url)
+	must(t, err)
+	db, err := resume(t, dir, strings.Replace(url, current.Address(), first.Address()+","+second.Address()+","+current.Address(), 1))
+	must(t, err)
+	if n, err := db.AcceptLosses(t.Context(), ""); n != 0 || err != nil {
+		t.Fatalf("with a current server, AcceptLosses = %d, %v; want 0", n, err)
+	}
+	current.Kill(t)
+	_, err = db.AcceptLosses(t.Context(), "")
+	wantError(t, err, errs.Conflict, "2 PostgreSQL servers")
+	first.Kill(t)
+	if n, err := db.AcceptLosses(t.Context(), ""); n != 1 || err != nil {
+		t.Fatalf("AcceptLosses = %d, %v; want 1", n, err)
+	}
 }

@@ -47,6 +47,6 @@ func options(log *slog.Logger, version string) kv.Options {
 		Info:     plugin.Info{Name: "postgres", Version: version, Options: schema, Shared: true},
 		External: true,
 		Log:      log,
-		Open:     func(_ string, v plugin.Values) (kv.DB, error) { return open(v) },
+		Open:     func(dir string, v plugin.Values) (kv.DB, error) { return open(dir, v, log) },
 	}
 }

@@ -55,6 +55,7 @@ type Lease struct {
 	Share
 	Epoch    uint64 // unique, and higher than that of all earlier leases
 	Renewals uint64
+	Stale    bool // the database has restarted or failed over since it granted the lease, which can no longer be renewed
 }
 
 // Roster is a snapshot of all leases. It is the zero value until the first Acquire.
@@ -62,7 +63,12 @@ type Roster struct {
 	Database string  // a random ID that is stored with the data
 	Epoch    uint64  // the highest epoch so far
 	Leases   []Lease // sorted by epoch
+
+	Synchronous bool // commits wait for a replica of the database
 }
+
+// CodeBehind is the code of the errs.Unavailable that a shared store returns if its database lacks acknowledged writes.
+const CodeBehind = "database_behind"
 
 // Of returns a station's lease, and reports whether it has one.
 func (r *Roster) Of(station id.Station) (Lease, bool) {
@@ -85,6 +91,9 @@ func (r *Roster) Of(station id.Station) (Lease, bool) {
 //   - A store changes only the objects in its shards, even in the background. Commit and Import return errs.Unavailable for others.
 //   - Reads cover all objects, and see the acknowledged commits of all stores.
 //   - If another store replaces a file, an open reader of that file stays valid for at least ReadGrace.
+//   - A store whose database can go back to an earlier state remembers in its data folder how far the database had come. If the database
+//     is behind, no station's store uses it, and Roster or Acquire fails with CodeBehind until the data is back or the loss is
+//     accepted.
 //
 // Any method of Leaser may return errs.Unavailable or errs.Unknown if the database is unreachable, and errs.Invalid if one of the plugin's
 // options, such as the password, is invalid. The methods return promptly once ctx is done.
@@ -112,6 +121,10 @@ type Leaser interface {
 
 	// Release is like Revoke for this store's own lease. It does nothing if the store holds none.
 	Release(ctx context.Context) error
+
+	// AcceptLosses is the method of Storage. If object is empty, it also works without a lease, and lets all stations use a database
+	// that is behind.
+	AcceptLosses(ctx context.Context, object id.Object) (int, error)
 }
 
 // ReadGrace is how long a shared store keeps deleted data that another station may still be reading.

@@ -13,12 +13,7 @@ import (
 // listens on that port.
 func (s *Server) Replica(t testing.TB, port int) *Server {
 	t.Helper()
-	r, err := prepare()
-	must(t, err)
-	t.Cleanup(r.Close)
-	r.Port = cmp.Or(port, r.Port)
-	must(t, r.run("pg_basebackup", "-d", s.URL("postgres"), "-D", "data", "--write-recovery-conf", "--checkpoint=fast", "--no-sync"))
-	must(t, r.configure(nil))
+	r := s.Copy(t, port, "--write-recovery-conf")
 	r.Start(t)
 
 	Exec(t, s.URL("postgres"), `ALTER SYSTEM SET synchronous_standby_names = '*'`, `SELECT pg_reload_conf()`)
@@ -29,6 +24,18 @@ func (s *Server) Replica(t testing.TB, port int) *Server {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
+	return r
+}
+
+// Copy makes a physical copy of s with pg_basebackup and the given flags, but does not start it. See Replica for port.
+func (s *Server) Copy(t testing.TB, port int, flags ...string) *Server {
+	t.Helper()
+	r, err := prepare()
+	must(t, err)
+	t.Cleanup(r.Close)
+	r.Port = cmp.Or(port, r.Port)
+	must(t, r.run("pg_basebackup", append(flags, "-d", s.URL("postgres"), "-D", "data", "--checkpoint=fast", "--no-sync")...))
+	must(t, r.configure(nil))
 	return r
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
 )
@@ -104,6 +105,8 @@ func (s *session) Update(f func(kv.Writer) error) error {
 func (s *session) Peek(_ context.Context, key []byte) ([]byte, error) { return s.snapshot().Get(key) }
 
 func (s *session) Close() error { return nil }
+
+func (s *session) AcceptLosses(context.Context, id.Object) (int, error) { return 0, nil }
 
 func (s *session) Roster(context.Context) (storage.Roster, error) {
 	s.mu.Lock()

@@ -198,5 +198,14 @@ func readSource(r Reader, object id.Object, space uint64, v *storage.Version) ([
 // Losses implements storage.Storage. There are none, because a read of damaged data fails with errs.Corrupt instead of skipping it.
 func (s *Store) Losses(context.Context) ([]storage.Loss, error) { return nil, nil }
 
-// AcceptLosses implements storage.Storage. See Losses.
-func (s *Store) AcceptLosses(context.Context, id.Object) (int, error) { return 0, nil }
+// AcceptLosses implements storage.Storage. Only a shared database can have a loss, which leaves the store without a lease.
+func (s *Store) AcceptLosses(ctx context.Context, object id.Object) (n int, err error) {
+	if !s.unleased.Load() {
+		return 0, nil
+	}
+	err = s.withLeaser(func(db SharedDB) error {
+		n, err = db.AcceptLosses(ctx, object)
+		return err
+	})
+	return n, err
+}

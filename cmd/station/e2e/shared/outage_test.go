@@ -178,11 +178,10 @@ func TestOlderData(t *testing.T) {
 	if stream.StatusCode != http.StatusOK || os.IsTimeout(err) {
 		t.Errorf("the change feed did not end with the term: status %d, error %v", stream.StatusCode, err)
 	}
+	awaitLoss(m)
+	m.wantOutput(true, "Accepted the loss", "accept-loss", "--all", "--yes")
 	m.await("GET", ledgerPath, 200, `"count":1`)
 	m.await("POST", ledgerPath+"?id=3", 200, `"count":2`)
-	if !strings.Contains(m.Logs.String(), "earlier state") {
-		t.Errorf("the log does not explain the reload:\n%s", m.Logs)
-	}
 }
 
 // TestFileCacheOnPostgres checks that files are cached on shared storage too, and that a deletion removes the copy.
