@@ -92,7 +92,7 @@ func TestResponseHeaders(t *testing.T) {
 	}
 	got := s.callResponder("GET", responseSpec{Body: "body", Headers: headers}, "X-Request-Id: r")
 	want := http.Header{
-		"Content-Type": {"text/plain"}, "Cache-Control": {"private, no-cache"}, "X-Mine": {"1", "2"}, "Content-Length": {"4"},
+		"Content-Type": {"text/plain"}, "Cache-Control": {"no-store"}, "X-Mine": {"1", "2"}, "Content-Length": {"4"},
 		"X-Content-Type-Options": {"nosniff"}, "X-Request-Id": {"r"}, "X-Station-Id": {"here"},
 	}
 	if diff := gocmp.Diff(want, got.Header); diff != "" || got.body != "body" {

@@ -49,6 +49,28 @@ func TestSetCookies(t *testing.T) {
 	}
 }
 
+func TestCookiesAreNeverCached(t *testing.T) {
+	const public = `["Cache-Control"] = "public, max-age=60", ["CDN-Cache-Control"] = "max-age=60", ["Surrogate-Control"] = "max-age=60"`
+	for body, want := range map[string]string{
+		`return nil, 204, {` + public + `}`:                                                  "public, max-age=60; max-age=60; max-age=60",
+		`call.cookies.a = 1 return nil, 204, {` + public + `}`:                               "no-store",
+		`return nil, 204, { ["set-cookie"] = "a=1",` + public + `}`:                          "no-store",
+		`call.cookies.a = 1`:                                                                 "no-store",
+		`call.cookies.a = 1 return nil, 204, { ["Cache-Control"] = "public, no-transform" }`: "no-store, no-transform",
+	} {
+		res, err := load(t, "function GET(_, call) "+body+" end").Call(t.Context(), newFake(), request("GET"))
+		var got []string
+		for _, f := range res.Header {
+			if f.Name != "Set-Cookie" {
+				got = append(got, f.Value)
+			}
+		}
+		if err != nil || strings.Join(got, "; ") != want {
+			t.Errorf("%s: got %q, %v, want %q", body, got, err, want)
+		}
+	}
+}
+
 // TestReadCookies checks that a call sees its own cookie changes, and that HTTPS calls ignore cookies that a sibling host could plant.
 func TestReadCookies(t *testing.T) {
 	sent := `other=1; session=planted; __Host-session=own; __Host-session=second;empty=; json={"a":"b=c"}; plus=a+b; odd=100%; ` +
@@ -85,9 +107,9 @@ func TestCookieRoundTrip(t *testing.T) {
 			t.Errorf("%q: %v", text, err)
 			continue
 		}
-		c, err := http.ParseSetCookie(res.Header[0].Value)
+		c, err := http.ParseSetCookie(res.Header[1].Value)
 		if err != nil {
-			t.Errorf("%q is set as %s: %v", text, res.Header[0].Value, err)
+			t.Errorf("%q is set as %s: %v", text, res.Header[1].Value, err)
 			continue
 		}
 		if got, _, failed := getWithCookies(t, read, false, c.Name+"="+c.Value); failed != nil || got != text {

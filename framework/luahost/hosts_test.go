@@ -30,6 +30,19 @@ func TestHosts(t *testing.T) {
 	}
 }
 
+// TestNamedKeysInLists checks that a script with an ignored key cannot be saved, but that a stored one keeps its host.
+func TestNamedKeysInLists(t *testing.T) {
+	for _, list := range []string{`host = { "a.example", www = "b.example" }`, `cors = { a = "*" }`, `actions = { a = "GET" }`} {
+		vm := load(t, "object.access, object.host = 'public', 'a.example' function GET() end\nobject."+list)
+		if err := errs.From(vm.Check()); err == nil || err.Line != 2 || !strings.Contains(err.Message, "has a named key") {
+			t.Errorf("%s: got %v", list, err)
+		}
+		if names, err := vm.Hosts(); err != nil || len(names) != 1 {
+			t.Errorf("%s: got the hosts %q, %v", list, names, err)
+		}
+	}
+}
+
 // TestInvalidHosts checks that the error for an invalid host reports the correct line and suggests a fix.
 func TestInvalidHosts(t *testing.T) {
 	for source, want := range map[string]string{

@@ -132,6 +132,9 @@ func (c *checker) checkDeclaration(line int, name string, value ast.Expr) {
 	switch t := object.Field(name); {
 	case name == "before":
 		c.noteHandler(value)
+		if list, ok := value.(*ast.TableExpr); ok {
+			each(c, list.Fields, func(f *ast.Field) { c.checkDeclaration(line, name, f.Value) })
+		}
 	case t != nil:
 		c.checkValue("object."+name, value, t)
 	case !c.fieldsRead[field{c.global("object"), name}]:
