@@ -52,6 +52,21 @@ func TestCryptoDigests(t *testing.T) {
 	}
 }
 
+func TestEncrypt(t *testing.T) {
+	const prefix = `local key = ("k"):rep(32) local sealed = crypto.encrypt(key, "a\0b", "acme") `
+	for _, c := range []struct{ body, want string }{
+		{`return crypto.decrypt(key, sealed, "acme") == "a\0b"`, "true"},
+		{`return crypto.decrypt(key, crypto.encrypt(key, "")) == ""`, "true"},
+		{`return (crypto.decrypt(key, "bm5ubm5ubm5ubm5uHV9nk9fk93pAef7Okdg1w0WBM5ym", "acme"))`, "hello"}, // stored data must stay readable
+		{`return sealed ~= crypto.encrypt(key, "a\0b", "acme") and not sealed:find("[^%w_-]")`, "true"},
+		{`return crypto.decrypt(key, sealed, "other") or crypto.decrypt(key, sealed) or crypto.decrypt(key .. "x", sealed, "acme") or 0`, "0"},
+		{`return crypto.decrypt(key, sealed:sub(5), "acme") or crypto.decrypt(key, "") or crypto.decrypt(key, "?") or 0`, "0"},
+		{`return select(2, pcall(crypto.encrypt, "short", "")):match("at least 32 bytes")`, "at least 32 bytes"},
+	} {
+		want(t, newFake(), prefix+c.body, c.want)
+	}
+}
+
 // TestEd25519 checks signatures in the encodings that webhook senders use. The key and the first two signatures come
 // from RFC 8032, section 7.1.
 func TestEd25519(t *testing.T) {

@@ -124,6 +124,12 @@ local token = "eyJhbGciOiJSUzI1NiJ9.e30." .. ("B"):rep(680)
 while true do jwt.verify(token, { algorithm = "RS256", key = { keys = keys } }) end
 end
 
+--- loop_of_encryptions step_limit time_limit
+function GET()
+local key, text = ("k"):rep(32), ("x"):rep(100000)
+while true do crypto.decrypt(key, crypto.encrypt(key, text, text), text) end
+end
+
 --- loop_of_sorts step_limit time_limit
 function GET(request, call)
 local t = {} for i = 1, 5000 do t[i] = (i * 7919) % 5003 end while true do local u = { unpack(t, 1, 200) } table.sort(u) end

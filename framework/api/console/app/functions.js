@@ -76,6 +76,8 @@ export default [
 ["crypto.hmac","(options)","Returns the HMAC of a message. `hash` defaults to \"sha256\" and `as` to \"hex\"."],
 ["crypto.hmac_sha256","(key, message)","Returns the HMAC-SHA-256 of a message, in hex."],
 ["crypto.verify_ed25519","(key, message, signature)","Verifies an Ed25519 signature. The key and signature may be raw bytes, hex or base64."],
+["crypto.encrypt","(key, s, context?)","Encrypts and authenticates a string with AES-256-GCM. Returns URL-safe base64."],
+["crypto.decrypt","(key, encrypted, context?)","Reverses crypto.encrypt. Returns nil and a message if the text was changed, or if the key or the context differs."],
 ["crypto.random_hex","(n?)","Returns `n` random bytes (default 32), in hex."],
 ["crypto.random_token","(n?)","Returns `n` random bytes (default 32), in URL-safe base64."],
 ["crypto.constant_time_equal","(a, b)","Compares two strings in constant time; only their lengths can leak."],

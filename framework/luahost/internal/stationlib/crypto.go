@@ -2,7 +2,10 @@ package stationlib
 
 import (
 	"context"
+	"crypto/aes"
+	"crypto/cipher"
 	"crypto/ed25519"
+	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha1" // some webhook signatures use SHA-1, and HMAC does not need collision resistance
@@ -34,6 +37,7 @@ func cryptoFunctions() functions {
 	return functions{
 		"random_hex": random(hex.EncodeToString), "random_token": random(base64.RawURLEncoding.EncodeToString), "uuid": cryptoUUID,
 		"hash_password": cryptoHashPassword, "verify_password": cryptoVerifyPassword,
+		"encrypt": cryptoEncrypt, "decrypt": cryptoDecrypt,
 		"hmac": cryptoHMAC, "verify_ed25519": cryptoVerifyEd25519, "base64_decode": cryptoBase64Decode,
 		"base64": func(L *lua.LState) int {
 			if _, ok := luavalue.Secret(L.Get(1)); ok {
@@ -115,6 +119,43 @@ func cryptoHMAC(L *lua.LState) int {
 		L.RaiseError("crypto.hmac: the option 'as' must be 'hex', 'base64' or 'bytes', not '%s'", textutil.Clip(given["as"], 64))
 	}
 	return engine.Return(L, lua.LString(form(authenticate(h, key, message))))
+}
+
+// cipherArguments reads the arguments of crypto.encrypt and crypto.decrypt, and charges for either operation.
+func cipherArguments(L *lua.LState) (gcm cipher.AEAD, text string, associated []byte) {
+	secret, text := cryptoKey(L, 1), cryptoText(L, 2)
+	if len(secret) < 32 {
+		L.ArgError(1, "the key must be at least 32 bytes; generate one with `openssl rand -hex 32`")
+	}
+	if L.Get(3) != lua.LNil {
+		associated = []byte(cryptoText(L, 3))
+	}
+	engine.Charge(L, 200)
+	engine.Reserve(L, 2*len(text)+64)
+	// These functions fail only for invalid key sizes.
+	key, _ := hkdf.Key(sha256.New, []byte(secret), nil, "station crypto.encrypt", 32)
+	block, _ := aes.NewCipher(key)
+	gcm, _ = cipher.NewGCMWithRandomNonce(block)
+	return gcm, text, associated
+}
+
+// cryptoEncrypt implements crypto.encrypt(key, s, context).
+func cryptoEncrypt(L *lua.LState) int {
+	gcm, text, associated := cipherArguments(L)
+	return engine.Return(L, lua.LString(base64.RawURLEncoding.EncodeToString(gcm.Seal(nil, nil, []byte(text), associated))))
+}
+
+// cryptoDecrypt implements crypto.decrypt(key, encrypted, context).
+func cryptoDecrypt(L *lua.LState) int {
+	gcm, text, associated := cipherArguments(L)
+	b, err := fromBase64(text)
+	if err == nil {
+		b, err = gcm.Open(nil, nil, b, associated)
+	}
+	if err != nil {
+		return engine.Nothing(L, "crypto.decrypt", "the text was changed, or was encrypted with another key or context")
+	}
+	return engine.Return(L, lua.LString(b))
 }
 
 // random returns a Lua function that generates random bytes and encodes them with the text function. The Lua function takes
