@@ -34,8 +34,9 @@ func launchWithServer(
 	if err := stationtest.WriteNew(config, settings); err != nil {
 		t.Fatal(err)
 	}
-	cmd.Args = append(cmd.Args, "--config", config, "--secrets", "CLIENT_SECRET")
+	cmd.Args = append(cmd.Args, "--config", config, "--secrets", "CLIENT_SECRET", "--secrets", "LOGIN_RELAY_SECRET")
 	cmd.Env = append(cmd.Environ(), "STATION_OUTGOING=127.0.0.0/8", "CLIENT_SECRET=a-client-secret-for-tests")
+	cmd.Env = append(cmd.Env, "LOGIN_RELAY_SECRET=a-relay-secret-of-at-least-32-bytes")
 	station.Store(stationtest.Launch(t, cmd))
 	return station.Load()
 }
@@ -105,7 +106,7 @@ var tenantScripts = map[string]string{
 func TestLoginRelay(t *testing.T) {
 	t.Parallel()
 	c := stationtest.LoopbackClient()
-	code := strings.Repeat("the-code", 9) // several blocks of the cipher
+	code := "the-code"
 	var exchanges atomic.Int64
 	s := launchWithServer(t, tenantScripts, func(s *stationtest.Station, w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

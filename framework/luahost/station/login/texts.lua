@@ -46,6 +46,16 @@ return {
   provider_unknown = "Your {provider} account is not connected to an account here. " ..
     "Log in another way to connect it, or ask for an invitation.",
   provider_taken = "Your {provider} account is already connected to another account here.",
+  needs_link = "To add a password to your account, please request a password link.",
+
+  -- For sites without passwords. A text that starts with sso_ replaces the text without that prefix.
+  no_passwords = "This website does not use passwords.",
+  sso_choose_title = "Connect your account",
+  sso_link_over = "This link has expired or has already been used. Log in, or ask for a new link.",
+  sso_email_subject = "Your invitation",
+  sso_email_text = "Open this link to log in:\n\n{link}\n\nThe link can be used once and expires in 7 days.",
+  sso_send_link = "Send this link to {name} so they can log in. It can be used once and expires in 7 days.",
+  sso_link_emailed = "This link is being emailed to {name} so they can log in. It can be used once and expires in 7 days.",
 
   -- The email with a password link
   email_subject = "Choose your password",
@@ -67,6 +77,7 @@ return {
   confirm_remove = "Remove this account?",
   more = "More",
   bad_role = "A role can be at most 100 characters long.",
+  own_account = "You cannot remove your own account or admin role. Ask another admin to do it.",
   account_gone = "The account {name} no longer exists.",
   send_link = "Send this link to {name} so they can choose a password. It can be used once and expires in 7 days.",
   link_emailed = "This link is being emailed to {name} so they can choose a password. It can be used once and expires in 7 days.",

@@ -199,7 +199,7 @@ function test_the_operator_and_admins_manage_accounts()
   assert(status == 401 and page:find('type="password"', 1, true) and not page:find("Tina", 1, true))
   assert(json.encode(state.all()) == before)
 
-  manage(admin, "remove", "ada")
+  manage(operator, "remove", "ada")
   assert(select(2, manage(admin, "add", "eve")) == 401 and manage(operator):find("Tina", 1, true))
 end
 
@@ -467,4 +467,36 @@ function test_closes_the_sockets_of_users_who_lose_access()
   end
   test.advance(2 * 86400) -- the session is due to be extended
   assert(bob:send{} == "Bob")
+end
+
+function test_emailed_links_use_the_sites_own_host()
+  login.send_emails = true
+  login.add("ada@example.com", nil, "admin")
+  local member, sent = visitor(), {}
+  test.answer(function(mail) table.insert(sent, mail.text) end)
+  login.enter(member, "ada@example.com")
+  member.host = "evil.example"
+  post("/login/accounts", { action = "link", name = "ada@example.com" }, member)
+  member.instance, object.host = "acme", "*.teams.example"
+  post("/login/forgotten", { name = "ada@example.com" }, member)
+  test.advance(0)
+  local all = table.concat(sent)
+  assert(all:find("\nhttps://club.example/login/", 1, true) and all:find("\nhttps://acme.teams.example/login/", 1, true), all)
+
+  login.address = "http://*.teams.example:8080"
+  assert(login.link(member, "ada@example.com"):find("http://acme.teams.example:8080/login/", 1, true) == 1)
+  login.address, object.host = nil, nil
+  assert(select(2, pcall(post, "/login/forgotten", { name = "eve" }, member)):find("requires object.host or login.address"))
+end
+
+function test_an_admin_cannot_remove_their_own_role()
+  login.add("ada", nil, "admin")
+  login.add("bob", nil, "admin")
+  local ada = visitor()
+  login.enter(ada, "ada")
+  for _, action in ipairs{ "role", "remove" } do
+    assert(post("/login/accounts", { action = action, name = "ADA", role = "" }, ada):find("your own account"))
+    assert(not post("/login/accounts", { action = action, name = "bob", role = "" }, ada):find("your own account"))
+  end
+  assert(login.account("ada").role == "admin" and not login.account("bob"))
 end

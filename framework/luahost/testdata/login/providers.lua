@@ -10,9 +10,17 @@ login.provider("open", {
 })
 login.provider("google", {
   issuer = "https://accounts.google.com", client_id = "club", secret = "OIDC_SECRET", account = function() return "ada" end,
+  scope = "openid groups",
 })
 route("GET /me", function(_, call) return login.user(call) or "nobody" end)
 route("POST /become", function(request, call) login.enter(call, request.name) end)
+route("POST /token", function(_, call) return login.issue(login.user(call)) end)
+route("POST /password", function(_, call) return select(2, login.set_password(call, login.user(call), "correct horse")) end)
+route("POST /renew", function(_, call) login.enter(call, (login.user(call))) end)
+object.before = function(_, call)
+  login.passwords, login.send_emails, login.address = not state.get("no_passwords"), true, "https://club.example"
+  login.user(call)
+end
 
 local function send(browser, request, options)
   options = options or {}
@@ -185,7 +193,8 @@ end
 
 function test_refuses_bad_options()
   for want, options in pairs{
-    ["no option 'scope'"] = { scope = "x" },
+    ["no option 'scopes'"] = { scopes = "x" },
+    ["scope must include openid"] = { client_id = "x", secret = "X", scope = "email" },
     ["secret are required"] = { client_id = "x" },
     ["issuer must be an https URL"] = { client_id = "x", secret = "X", issuer = "http://localhost:1@evil.example" },
     ["relay must be"] = { client_id = "x", secret = "X", issuer = "https://id.example", relay = "https://teams.example/" },
@@ -200,4 +209,117 @@ function test_reports_why_a_token_cannot_be_checked()
   local options = { name = "id", issuer = provider.issuer, client_id = "", secret = "OIDC_SECRET" }
   local _, problem = require("station.login.oidc").finish({ object = "club" }, options, "seed", "/", provider.authorize("", "1").code)
   assert(problem:find("audience is empty") and not problem:find("RSA"), problem)
+end
+
+function test_sends_the_scope()
+  provider.start()
+  assert(send("ada", "GET /login/with/id").headers.location:find("scope=openid%20email%20profile&", 1, true))
+  provider.discovery.issuer = "https://accounts.google.com"
+  assert(send("ada", "GET /login/with/google").headers.location:find("scope=openid%20groups&", 1, true))
+end
+
+function test_ignores_endpoints_in_the_state()
+  local evil = "https://evil.example"
+  state.set("login:provider:" .. provider.issuer, { authorization_endpoint = evil, token_endpoint = evil, jwks_uri = evil })
+  assert(connect("ada", "1") == 303)
+  assert(send("ada", "GET /login/with/id").headers.location:find(provider.issuer, 1, true) == 1)
+end
+
+function test_a_link_resets_the_account_with_either_button()
+  login.add("ada", "intruder's password")
+  assert(connect("ada", "intruder") == 303 and me("ada") == "ada")
+  local invitation = { form = { name = "ada", token = link_token("ada") } }
+  assert(finish("owner", (authorize("owner", "POST /login/with/id", "1", nil, invitation))).status == 303 and me("owner") == "ada")
+  assert(me("ada") == "nobody" and log_in("eve", "intruder").status == 403)
+  assert(send("eve", "POST /login", { form = { name = "ada", password = "intruder's password" } }).status == 401)
+
+  invitation.form.token = link_token("ada")
+  assert(finish("owner", (authorize("owner", "POST /login/with/id", "1", nil, invitation))).status == 303)
+  assert(log_in("phone", "1").status == 303, "the same identity should be connected again")
+end
+
+local day = 24 * 60 * 60
+
+function test_a_providers_session_is_never_extended()
+  login.add("ada", "correct horse")
+  connect("ada", "1")
+  log_in("renewed", "1")
+  log_in("password", "1")
+  test.advance(20 * day)
+  send("renewed", "POST /renew")
+  send("password", "POST /login", { form = { name = "ada", password = "correct horse" } })
+  local bearer = { Authorization = "Bearer " .. send("ada", "POST /token").body }
+  local function all() return table.concat({ me("ada"), me("renewed"), send("app", "GET /me", { headers = bearer }).body }, " ") end
+  test.advance(5 * day)
+  assert(all() == "ada ada ada")
+  test.advance(6 * day)
+  assert(all() == "nobody nobody nobody")
+  for _ = 1, 3 do
+    assert(me("password") == "ada", "a password's session should be extended")
+    test.advance(20 * day)
+  end
+end
+
+function test_an_unmarked_session_of_a_provider_is_not_extended()
+  connect("ada", "1")
+  local account = state.get("login:user:ada")
+  for _, browser in pairs(account.browsers) do browser.fixed = nil end
+  state.set("login:user:ada", account)
+  test.advance(20 * day)
+  assert(me("ada") == "ada")
+  test.advance(20 * day)
+  assert(me("ada") == "nobody")
+end
+
+function test_a_providers_session_gains_no_other_credential()
+  connect("ada", "1")
+  assert(send("ada", "POST /password").body:find("password link") and not login.account("ada").has_password)
+  assert(finish("ada", (authorize("ada", "POST /login/with/id", "private"))).status == 409)
+end
+
+function test_an_outage_does_not_count_against_the_visitor()
+  connect("ada", "1")
+  provider.is_down = true
+  for _ = 1, 11 do assert(log_in("phone", "1").status == 502) end
+  provider.is_down = false
+  assert(log_in("phone", "1").status == 303)
+end
+
+local logged
+log = { warning = function(message) logged = message end }
+
+function test_logs_why_an_identity_was_refused()
+  local query, cookies = authorize("new", "GET /login/with/open", "1", { email_verified = "true" })
+  local call = { object = "providers", host = "club.example", cookies = cookies }
+  assert(select(2, pcall(route "GET /login/with/open/done", query, call)).status == 403)
+  assert(logged:find("account returned no name") and logged:find("email_verified (string)", 1, true), logged)
+end
+
+function test_accepts_es256()
+  provider.use_es256()
+  assert(connect("ada", "1") == 303)
+end
+
+function test_passwords_can_be_turned_off()
+  login.add("ada", "correct horse")
+  local password = { form = { name = "ada", password = "correct horse" } }
+  assert(send("old", "POST /login", password).status == 303)
+  state.set("no_passwords", true)
+  local token = link_token("ada")
+  for _, request in ipairs{ "POST /login", "POST /login/forgotten", "POST /login/password" } do
+    assert(send("old", request, password).body:find("does not use passwords"), request)
+  end
+  assert(send("new", "POST /login/ada/" .. token, password).status == 422 and me("new") == "nobody")
+  assert(send("old", "POST /password").body:find("does not use passwords"))
+  for _, request in ipairs{ "GET /login", "GET /login/ada/" .. token } do
+    local page = send("new", request).body
+    assert(page:find("Log in with Id") and not page:lower():find("password"), page)
+  end
+
+  test.advance(2 * day)
+  assert(me("old") == "ada")
+  test.advance(29 * day)
+  assert(me("old") == "nobody", "an earlier session should no longer be extended")
+  local invitation = { form = { name = "ada", token = link_token("ada") } }
+  assert(finish("new", (authorize("new", "POST /login/with/id", "1", nil, invitation))).status == 303 and me("new") == "ada")
 end

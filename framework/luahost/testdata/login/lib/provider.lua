@@ -37,9 +37,9 @@ local modulus = table.concat{
   "VjF4daZ2BnD6ju0I0OzwL-GOsbyIT7sGqWZJZPqE84Nd4U6wDpnA0N7-xB9ic3kGRPVAuWojnAUORIYqv0-_xjr36bd-zcD9jooqGQ",
 }
 
-local codes = {}
+local codes, algorithm = {}, "RS256"
 
--- A test can change these documents. It can also set provider.form_only, to refuse Basic authentication.
+-- A test can change these documents. It can also set provider.form_only, to refuse Basic authentication, and provider.is_down.
 provider.discovery = {
   issuer = provider.issuer, authorization_endpoint = provider.issuer .. "/auth", token_endpoint = provider.issuer .. "/token",
   jwks_uri = provider.issuer .. "/keys",
@@ -52,12 +52,26 @@ local function answer(request)
   if path == "/.well-known/openid-configuration" then return { json = provider.discovery } end
   if path == "/keys" then return { json = provider.keys } end
   if path == "/userinfo" then return { json = request.headers.authorization and provider.userinfo } end
+  if provider.is_down then return { status = 503 } end
   if provider.form_only and (request.headers.authorization or not request.form.client_secret) then
     return { status = 401, json = { error = "invalid_client" } }
   end
   provider.exchanges = provider.exchanges + 1
   local token = codes[request.form.code[1]]
   return token and { json = { id_token = token, access_token = "access" } } or { status = 400, json = { error = "invalid_grant" } }
+end
+
+function provider.use_es256()
+  algorithm, private = "ES256", [[
+-----BEGIN EC PRIVATE KEY-----
+MHcCAQEEINx+16XqL4T1Bn+lJVH1tcoyJeHKPwZGoTJF1EYOVCTIoAoGCCqGSM49
+AwEHoUQDQgAEn6l2mfDgp8ztcIpnwNIBlvdNuGyvXPLFsA6EQmrqtMAXjuqnCEIH
+237P3wAqhO7052khQcRJ6AGpVXU5KEkoOg==
+-----END EC PRIVATE KEY-----
+]]
+  table.insert(provider.keys.keys, {
+    kty = "EC", crv = "P-256", x = "n6l2mfDgp8ztcIpnwNIBlvdNuGyvXPLFsA6EQmrqtMA", y = "F47qpwhCB9t-z98AKoTu9OdpIUHESegBqVV1OShJKDo",
+  })
 end
 
 function provider.start() test.answer(answer) end
@@ -69,7 +83,7 @@ function provider.authorize(url, subject, changes)
   claims.exp = math.floor(time.now()) + 300
   for name, value in pairs(changes or {}) do claims[name] = value or nil end
   local code = crypto.random_token()
-  codes[code] = jwt.sign(claims, { algorithm = "RS256", key = private })
+  codes[code] = jwt.sign(claims, { algorithm = algorithm, key = private })
   return { code = code, state = url:match("state=([^&]+)") }
 end
 
