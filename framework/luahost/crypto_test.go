@@ -59,7 +59,8 @@ func TestEncrypt(t *testing.T) {
 		{`return crypto.decrypt(key, crypto.encrypt(key, "")) == ""`, "true"},
 		{`return (crypto.decrypt(key, "bm5ubm5ubm5ubm5uHV9nk9fk93pAef7Okdg1w0WBM5ym", "acme"))`, "hello"}, // stored data must stay readable
 		{`return sealed ~= crypto.encrypt(key, "a\0b", "acme") and not sealed:find("[^%w_-]")`, "true"},
-		{`return crypto.decrypt(key, sealed, "other") or crypto.decrypt(key, sealed) or crypto.decrypt(key .. "x", sealed, "acme") or 0`, "0"},
+		{`return crypto.decrypt(key, sealed, "other") or crypto.decrypt(key, sealed) or 0`, "0"},
+		{`return crypto.decrypt(key .. "x", sealed, "acme") or 0`, "0"},
 		{`return crypto.decrypt(key, sealed:sub(5), "acme") or crypto.decrypt(key, "") or crypto.decrypt(key, "?") or 0`, "0"},
 		{`return select(2, pcall(crypto.encrypt, "short", "")):match("at least 32 bytes")`, "at least 32 bytes"},
 	} {
