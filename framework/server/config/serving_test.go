@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"net/netip"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
 )
 
 const visitors = `
@@ -53,7 +55,7 @@ transport "http" {
 // TestOperatorIsNeverLockedOut checks that a public listener does not replace the operator listener, and that --listen
 // applies to the operator listener.
 func TestOperatorIsNeverLockedOut(t *testing.T) {
-	custom := "transport \"custom\" {\n program = \"./custom\"\n}\n"
+	custom := "transport \"custom\" {\n program = \"./custom\"\n serves = \"all\"\n}\n"
 	for _, c := range []struct {
 		name, file string
 		over       []override
@@ -68,7 +70,7 @@ func TestOperatorIsNeverLockedOut(t *testing.T) {
 		{"only another plugin", custom, nil, ""},
 		{"another plugin for visitors", "transport \"custom\" {\n program = \"./custom\"\n serves = \"objects\"\n}",
 			nil, "127.0.0.1:8001 "},
-		{"a third-party http plugin that does not listen", "transport \"http\" {\n program = \"./http\"\n}", nil, ""},
+		{"a third-party http plugin that does not listen", "transport \"http\" {\n program = \"./http\"\n}", nil, "127.0.0.1:8001 "},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inFolder(t, c.file)
@@ -81,6 +83,33 @@ func TestOperatorIsNeverLockedOut(t *testing.T) {
 				t.Errorf("the transports listen on %q, want %q", got, c.listen)
 			}
 		})
+	}
+}
+
+// TestOperatorAccessNeedsLocalAddress checks that a transport's clients are operators by default only if the station has seen its address.
+func TestOperatorAccessNeedsLocalAddress(t *testing.T) {
+	for _, c := range []struct {
+		name, settings string
+		over           []override
+		visitors       bool
+	}{
+		{"custom", "", nil, true},
+		{"custom", "rate = 0", nil, true},
+		{"custom", "", []override{flagged("listen", "127.0.0.1:7")}, true},
+		{"custom", `serves = "all"`, nil, false},
+		{"custom", `listen = "127.0.0.1:7"`, nil, false},
+		{"http", "", nil, true},
+		{"http", "", []override{flagged("listen", "127.0.0.1:7")}, false},
+	} {
+		inFolder(t, fmt.Sprintf("transport %q {\n program = \"./plugin\"\n %s\n}", c.name, c.settings))
+		all := load(t, sources("station.hcl", c.over...)).Transports
+		if got := all[len(all)-1].Serving.ObjectsOnly; got != c.visitors {
+			t.Errorf("%+v: ObjectsOnly = %t", c, got)
+		}
+	}
+	inFolder(t, "transport \"custom\" {\n program = \"./plugin\"\n listen = \"\"\n}")
+	if _, err := config.Load(t.Context(), sources("station.hcl")); err == nil {
+		t.Error("an empty address was accepted for operators")
 	}
 }
 

@@ -15,6 +15,10 @@ import (
 // serving reads the settings that control what a transport's clients may do.
 func (b *pluginBlock) serving() {
 	b.resolve(servingSettings, "")
+	if serves := b.given["serves"]; serves.From == Default && !b.bundled && !b.namesAddress() {
+		serves.Value = "objects" // the station cannot check that only local clients reach the transport
+		b.given["serves"] = serves
+	}
 	number := func(name string) int64 {
 		n, _ := strconv.ParseInt(b.text(name), 10, 64) // already validated
 		return n
@@ -44,6 +48,12 @@ func (b *pluginBlock) serving() {
 			b.invalid(b.given[name], "The %s option applies only to a public listener. Add serves = \"objects\" to this block.", name)
 		}
 	}
+}
+
+// namesAddress reports whether the block or an override sets the transport's listen address.
+func (b *pluginBlock) namesAddress() bool {
+	_, overridden := b.over(forHTTP, "listen")
+	return b.body.Attributes["listen"] != nil || overridden && b.Name == "http" && !b.http
 }
 
 // Scheme returns the URL scheme that clients use to connect to an "http" transport.
@@ -117,8 +127,9 @@ func (b *pluginBlock) address() {
 	}
 	switch {
 	case s.Value != "":
-	// The plugin may not need a listener, or the problem is already recorded.
-	case !b.bundled || b.broken || len(b.problems) > before:
+	case b.broken || len(b.problems) > before: // the problem is already recorded
+		return
+	case !b.bundled && (b.Serving.ObjectsOnly || b.given["serves"].From != Default): // the plugin may not need a listener
 		return
 	case b.Serving.ObjectsOnly:
 		b.errorAt(b.at, "%s needs an address for visitors to connect to, such as listen = \"0.0.0.0:8080\".", b.title)

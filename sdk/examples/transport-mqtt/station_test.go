@@ -36,7 +36,6 @@ transport "http" { listen = "127.0.0.1:0" }
 transport "mqtt" {
   program = "./transport-mqtt"
   broker  = %q
-  serves  = "objects"
 }`, address))
 	web := serve(t, work)
 
