@@ -71,6 +71,9 @@ func serve(p plugin.Plugin) error {
 		return fmt.Errorf("%T does not implement storage.Storage, transport.Transport or cluster.Cluster", p)
 	}
 	heap.AllocBallast()
+	if limit, err := strconv.ParseInt(os.Getenv(kernelside.MemoryEnv), 10, 64); err == nil {
+		heap.SetLimit(limit)
+	}
 	go heap.ReleaseWhenIdle(context.Background()) // runs for the lifetime of the process
 	goplugin.Serve(&goplugin.ServeConfig{
 		HandshakeConfig:  kernelside.Handshake,

@@ -33,6 +33,8 @@ type Spec struct {
 // Host holds the resources that all plugins of one kernel share: the lifeline pipe and the private folder for their
 // sockets. Close the Host after all of its supervisors have stopped.
 type Host struct {
+	MemoryLimit int64 // each plugin's soft memory limit in bytes, or 0 for none; set it before a plugin starts
+
 	log      *slog.Logger
 	run      *runDir
 	lifeline *os.File // the read end, which plugins inherit

@@ -13,6 +13,7 @@ import (
 	goplugin "github.com/hashicorp/go-plugin"
 
 	"github.com/dbbasic/station/framework/internal/child"
+	"github.com/dbbasic/station/sdk/kernelside"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -26,6 +27,9 @@ func (h *Host) command(s Spec, files map[string]*os.File) *exec.Cmd {
 	// A transport gets half of the kernel's CPUs, because more would not increase throughput.
 	if s.Kind == plugin.Transport {
 		cmd.Env = append(cmd.Env, "GOMAXPROCS="+strconv.Itoa(max(1, h.cpus/2)))
+	}
+	if h.MemoryLimit > 0 {
+		cmd.Env = append(cmd.Env, kernelside.MemoryEnv+"="+strconv.FormatInt(h.MemoryLimit, 10))
 	}
 	for _, name := range slices.Concat(environment, s.Command.Env) { // if a name occurs twice, the last value wins
 		if v, ok := os.LookupEnv(name); ok {

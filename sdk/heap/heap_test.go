@@ -2,6 +2,8 @@ package heap
 
 import (
 	"context"
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"testing"
@@ -96,3 +98,32 @@ func makeGarbage() uint64 {
 }
 
 var sink []byte // forces heap allocation
+
+func TestLimitLeavesRoomForLiveData(t *testing.T) {
+	limit := func() int64 { return debug.SetMemoryLimit(-1) }
+	if os.Getenv("HEAP_TEST_CHILD") == "" { // the limit cannot be undone
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), "HEAP_TEST_CHILD=1", "GOMEMLIMIT=1GiB")
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+	SetLimit(32 << 20)
+	if limit() != 1<<30 {
+		t.Fatalf("GOMEMLIMIT was replaced by %d", limit())
+	}
+	t.Setenv("GOMEMLIMIT", "")
+	SetLimit(32 << 20)
+	collectUntil := func(what string, holds func() bool) {
+		for end := time.Now().Add(time.Minute); !holds(); runtime.GC() {
+			if time.Now().After(end) {
+				t.Fatalf("the limit is %d, want %s", limit(), what)
+			}
+		}
+	}
+	large := make([]byte, 100<<20)
+	collectUntil("room above the live data", func() bool { return limit() >= 125<<20 })
+	runtime.KeepAlive(large)
+	collectUntil("the original limit", func() bool { return limit() == 32<<20+minGrowth })
+}

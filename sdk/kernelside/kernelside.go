@@ -72,6 +72,9 @@ const (
 	LinkEnv = "STATION_LINK_FD"
 )
 
+// MemoryEnv is the environment variable that holds a plugin's share of the station's memory, in bytes. It may be unset.
+const MemoryEnv = "STATION_PLUGIN_MEMORY"
+
 // Peer forwards requests to another station.
 type Peer = transportrpc.Peer
 

@@ -24,7 +24,8 @@ type Limits struct {
 	Budget int64          // total memory of all scripts in bytes; see luahost.NewBudget
 
 	Listeners    events.Limits
-	InstanceRate int // see instances.Options
+	InstanceRate int  // see instances.Options
+	WarmNamed    bool // Kernel.Warm was set explicitly; otherwise, server.Run derives it from the available memory
 }
 
 // DefaultLimits returns the limits of a station that has no limits block.
@@ -75,9 +76,10 @@ var limitSettings = plugin.Schema{
 		Doc: "The time limit for a call or a job. A value above the default raises the step limit proportionally.",
 	},
 	{
-		Name: "warm_memory", Type: plugin.String, Default: sizeText(kernel.DefaultLimits().Warm),
+		Name: "warm_memory", Type: plugin.String, Default: "auto",
 		Doc: "The memory budget for warm objects, not counting the largest one. " +
-			"When the budget is exceeded, the station evicts the least recently used objects.",
+			"When the budget is exceeded, the station evicts the least recently used objects. " +
+			`"auto" is a quarter of the machine's or the container's memory, and at most half of GOMEMLIMIT.`,
 	},
 	{
 		Name: "listeners", Type: plugin.Integer, Default: strconv.Itoa(events.DefaultLimits().Total), Min: 1, Max: 500_000,
@@ -144,7 +146,9 @@ func (l *loader) limits(file *hclsyntax.Body) {
 	k.FileCount = b.count("file_count")
 	k.File = b.size("file_size")
 	k.Files = b.size("total_file_size")
-	k.Warm = int(b.size("warm_memory"))
+	if b.text("warm_memory") != "auto" {
+		k.Warm, limits.WarmNamed = int(b.size("warm_memory")), true
+	}
 	script.Memory = int(b.size("script_memory"))
 	script.Response = int(b.size("response_size"))
 	limits.setCallTime(b.callTime())

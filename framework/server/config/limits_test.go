@@ -29,6 +29,7 @@ func TestLimits(t *testing.T) {
 	}`)
 	want := config.DefaultLimits()
 	want.Kernel.State, want.Kernel.Warm = 1<<30, 9<<20
+	want.WarmNamed = true
 	want.Kernel.FileCount, want.Kernel.File, want.Kernel.Files = 7, 3<<10, 2<<40
 	want.Script.Memory, want.Budget = 200<<20, 400<<20
 	want.Script.Response, want.Kernel.Responses = 20<<20, 80<<20
