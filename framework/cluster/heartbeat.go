@@ -47,7 +47,7 @@ func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 		Process:     n.process,
 		Serving:     n.service.Load() != nil,
 		Leaving:     n.leaving.Load(),
-		ClockSkewed: n.clockSkewed(),
+		ClockSkewed: n.ClockSkewed(),
 		Version:     n.opts.Version,
 		Report:      n.report(ctx),
 		Peers:       map[id.Station]location{},
@@ -176,8 +176,8 @@ func (n *Node) probeJoinAddress() {
 	}
 }
 
-// clockSkewed reports whether this station's clock differs from most active peers' clocks by more than maxClockSkew.
-func (n *Node) clockSkewed() bool {
+// ClockSkewed reports whether this station's clock differs from most active peers' clocks by more than maxClockSkew.
+func (n *Node) ClockSkewed() bool {
 	off, all := 0, 0
 	for _, o := range *n.peers.Load() {
 		if now := o.state(); now.active() {

@@ -15,8 +15,8 @@ import (
 const moveTimeout = 10 * time.Second
 
 // Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
-// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, or if the station or the
-// current home does not respond; errs.Unknown if the new home does not open the object in time.
+// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader or the station
+// does not respond; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
 	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
 		return err
@@ -36,15 +36,10 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
 		return homeDown("Station %q is not responding. The object was not moved.", to)
 	}
-	// The new home does not wait long for a silent station, so the old home's newest commits would become conflicts.
-	if home := n.peer(n.Home(object)); home != nil && !home.responds(ctx) {
-		return homeDown("Station %q, which runs the object, is not responding. The object was not moved, because it could lose its "+
-			"latest changes. Wait until the station returns or its objects are taken over.", home.id)
-	}
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.takeoverDelay()+moveTimeout) // the new home waits for a silent old home
 	defer cancel()
 	for {
 		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // the object may have been moved again
@@ -90,7 +85,7 @@ func (n *Node) stationLoads(homes map[id.Station]int) []stationLoad {
 // acceptsObjects reports whether a station can receive objects. It does not check whether the station is drained.
 func (n *Node) acceptsObjects(name id.Station) bool {
 	if name == n.me.Station {
-		return !n.clockSkewed()
+		return !n.ClockSkewed()
 	}
 	o := (*n.peers.Load())[name]
 	if o == nil || o.forwardLink.Load() == nil { // the peer may have died since its last heartbeat
@@ -171,17 +166,20 @@ func (k *balancer) trackSilence(now time.Time) {
 	k.checkedAt = now
 }
 
-// dead returns the stations whose objects must be taken over. A station is dead if no active peer can reach it and it has either
-// been removed or been silent for the takeover delay.
+// dead returns the stations whose objects must be taken over. A station is dead if it is lost and no active peer can reach it.
 func (k *balancer) dead() []id.Station {
 	reached := k.reachable()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool {
-		if reached[name] {
-			return true
-		}
-		o := k.peer(name)
-		return o != nil && o.state().silent < cmp.Or(k.opts.Settings.TakeoverDelay, defaultTakeoverDelay)
-	})
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool { return reached[name] || !k.Lost(name) })
+}
+
+// Lost reports whether a peer has been removed, or has not responded to this station for the takeover delay.
+func (n *Node) Lost(name id.Station) bool {
+	o := n.peer(name)
+	return o == nil || o.state().silent >= n.takeoverDelay()
+}
+
+func (n *Node) takeoverDelay() time.Duration {
+	return cmp.Or(n.opts.Settings.TakeoverDelay, defaultTakeoverDelay)
 }
 
 // takeOver reassigns the objects of dead stations, if this station is the leader.

@@ -59,6 +59,7 @@ func TestTakeOver(t *testing.T) {
 	if took := time.Since(died); took < takeoverDelay-peerTimeout {
 		t.Errorf("takeover happened too early, after %v", took)
 	}
+	a.until("only station3 is lost", func() bool { return b.Lost("station3") && !b.Lost("station1") })
 	c.start()
 	a.until("the objects are balanced again", b.hasCounts(4, 4, 4))
 }
@@ -152,22 +153,53 @@ func TestMove(t *testing.T) {
 	}
 }
 
-// TestMoveFromSilentHome checks that a move does not become a failover, which would leave the home's newest commits behind.
-func TestMoveFromSilentHome(t *testing.T) {
+// pause makes the station look as if it had just resumed from a long pause.
+func (m *member) pause() {
+	m.leaseStart.Store(nil)
+	m.resumed.Store(new(time.Now()))
+}
+
+// TestConfirmHome checks that a station that was paused learns about a takeover before it runs a call.
+func TestConfirmHome(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
-	a.stop()
-	a.settings.TakeoverDelay = time.Hour
-	a.start()
-	a.adopt(1)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
-	if err := a.Move(t.Context(), "o00", "station2"); err != nil {
+	a.adopt(2)
+	confirm := func(object id.Object, wait time.Duration) error {
+		return a.ConfirmHome(t.Context(), object, time.Now().Add(wait))
+	}
+	a.until("the pause is noticed", func() bool {
+		a.awake.Store(new(time.Now().Add(-time.Hour)))
+		return !a.resumed.Load().IsZero()
+	})
+	a.until("station2 knows the home", func() bool { return b.Home("o00") == "station1" })
+	a.plugin.behind.Store(true)
+	if err := b.Registry.Move(t.Context(), map[id.Object]id.Station{"o00": "station2"}); err != nil {
 		t.Fatal(err)
 	}
-	b.stop()
-	if err := a.Move(t.Context(), "o00", "station1"); !errs.Is(err, errs.Unavailable) || a.Home("o00") != "station2" {
-		t.Errorf("got %v and the home %s, want Unavailable and station2", err, a.Home("o00"))
+	a.pause()
+	if err := confirm("o00", time.Hour); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("an object that was taken over: got %v, want Unavailable", err)
+	}
+	if err := confirm("o01", time.Hour); err != nil {
+		t.Errorf("an object that has stayed: %v", err)
+	}
+}
+
+// TestConfirmHomeWithoutLeader checks that only a pause makes an isolated station wait, and only for the takeover delay.
+func TestConfirmHomeWithoutLeader(t *testing.T) {
+	t.Parallel()
+	a := bootstrap(t)
+	a.adopt(1)
+	a.consensus.lead("")
+	a.until("a call needs no wait", func() bool { return a.ConfirmHome(t.Context(), "o00", time.Now()) == nil })
+	began := time.Now()
+	a.pause()
+	if err := a.ConfirmHome(t.Context(), "o00", began); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("a call that cannot wait: got %v, want Unavailable", err)
+	}
+	if err := a.ConfirmHome(t.Context(), "o00", began.Add(time.Hour)); err != nil || time.Since(began) < takeoverDelay {
+		t.Errorf("got %v after %v, want nil after %v", err, time.Since(began), takeoverDelay)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -56,16 +58,66 @@ const leaseDuration = time.Second
 // IsHome reports whether this station runs an object right now. Unlike Home, IsHome confirms that the registry is current,
 // because peers may have taken over the object while the station was frozen or cut off. It returns false if there is no leader.
 func (n *Node) IsHome(object id.Object) bool {
-	return n.Home(object) == n.me.Station && n.hasLease() && n.Home(object) == n.me.Station
+	return n.Home(object) == n.me.Station && n.hasLease(n.ctx) && n.Home(object) == n.me.Station
+}
+
+// ConfirmHome returns nil at once, unless this station was recently paused for so long that its peers may have taken over. For the takeover
+// delay after such a pause, it waits for a lease as IsHome does. Once the delay has passed, the station counts as isolated and keeps its
+// objects. Errors: errs.Unavailable if the object runs elsewhere, or if the deadline passes or ctx ends first.
+func (n *Node) ConfirmHome(ctx context.Context, object id.Object, deadline time.Time) error {
+	if n.isAwake() && time.Since(*n.resumed.Load()) >= n.takeoverDelay() {
+		return nil
+	}
+	home := n.Home(object)
+	if home == "" { // only registered objects are taken over
+		return nil
+	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for home == n.me.Station && !n.trustsRegistry(ctx) && timeutil.Sleep(ctx, minHeartbeatGap) {
+	}
+	if ctx.Err() != nil || n.Home(object) != n.me.Station {
+		return model.MovingError(object)
+	}
+	return nil
+}
+
+// trustsRegistry tries once to get a lease after a pause. It reports whether that succeeded or is no longer necessary.
+func (n *Node) trustsRegistry(ctx context.Context) bool {
+	if !n.isAwake() { // watchPauses is about to record the pause, unless the node is closed
+		return n.ctx.Err() != nil
+	}
+	end := n.resumed.Load().Add(n.takeoverDelay())
+	ctx, cancel := context.WithDeadline(ctx, end)
+	defer cancel()
+	return time.Now().After(end) || n.hasLease(ctx)
+}
+
+// isAwake reports whether watchPauses has run recently. Peers count a silence from their last heartbeat and in whole intervals, so they
+// may take over up to two intervals early.
+func (n *Node) isAwake() bool {
+	return isWithin(*n.awake.Load(), n.takeoverDelay()-2*heartbeatInterval)
+}
+
+// watchPauses records when the process resumes after a long pause, until the node is closed.
+func (n *Node) watchPauses() {
+	for timeutil.Sleep(n.ctx, heartbeatInterval) {
+		now := time.Now()
+		if !n.isAwake() {
+			n.log.Warn("this station was paused, or its clock has jumped; checking whether it still runs its objects")
+			n.resumed.Store(&now)
+		}
+		n.awake.Store(&now)
+	}
 }
 
 // hasLease reports whether the local registry was recently confirmed to be current. It renews an expired lease with
-// one sync that concurrent callers share.
-func (n *Node) hasLease() bool {
+// one sync that concurrent callers share, and returns false if ctx ends first.
+func (n *Node) hasLease(ctx context.Context) bool {
 	if at := n.leaseStart.Load(); at != nil && isWithin(*at, leaseDuration) {
 		return true
 	}
-	at, err, _ := n.renewing.Do("", func() (any, error) {
+	renewal := n.renewing.DoChan("", func() (any, error) {
 		ctx, cancel := context.WithTimeout(n.ctx, leaderTimeout)
 		defer cancel()
 		began := time.Now()
@@ -75,7 +127,12 @@ func (n *Node) hasLease() bool {
 		n.leaseStart.Store(&began)
 		return began, nil
 	})
-	return err == nil && isWithin(at.(time.Time), leaderTimeout) // a longer time means that the station was frozen during the sync
+	select {
+	case r := <-renewal:
+		return r.Err == nil && isWithin(r.Val.(time.Time), leaderTimeout) // a longer time means that the station was frozen during the sync
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // isWithin reports whether less than d has passed since the time at. It checks both the monotonic clock and the wall clock,

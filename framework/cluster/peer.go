@@ -246,13 +246,6 @@ func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol s
 	return nil
 }
 
-// responds reports whether the peer responds to a request now. In contrast, a peer stays active for peerTimeout after it has failed.
-func (o *peer) responds(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	return o.request(ctx, "/ping", struct{}{}, &struct{}{}) == nil
-}
-
 // request sends one request to the peer, without retries. It returns the peer's own errors, errs.Unavailable if the peer definitely
 // did not receive the request, and errs.Unknown if the peer may have received it.
 func (o *peer) request(ctx context.Context, what string, request, response any) error {

@@ -192,6 +192,24 @@ func (m *member) dump(t fataler, object id.Object) string {
 	}
 }
 
+// TestConfirmHome checks that calls and edits need the confirmation, and that an operator can read without it.
+func TestConfirmHome(t *testing.T) {
+	var refusal error
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
+		Station: "s1", Limits: kernel.DefaultLimits(), ConfirmHome: func(context.Context, id.Object, time.Time) error { return refusal },
+	})
+	s.put(t, "c", counter)
+	s.mustCount(t, "c", "PUT")
+	refusal = errs.New(errs.Unavailable, "object_moving", "Moved.")
+	nothing := func(context.Context, kernel.Tx) error { return nil }
+	_, err := s.call("c", "GET")
+	wantCode(t, err, "object_moving")
+	wantCode(t, s.Update(t.Context(), "c", "", nothing), "object_moving")
+	if err := s.View(t.Context(), "c", nothing); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestStartEpoch checks that an object in a cluster runs no calls until it has been opened, and that the first call opens the object.
 func TestStartEpoch(t *testing.T) {
 	m := newMember(t, storagetest.NewMemory(), "s1")

@@ -19,6 +19,7 @@ import (
 const (
 	Unwilling  = iota // the station is starting or stopping
 	NoJobs            // the station runs no jobs
+	Skewed            // the station's clock may be wrong
 	Unreliable        // no peer reaches the station, or it keeps losing its lease
 	Drained           // the operator has drained the station
 	Willing
@@ -267,6 +268,9 @@ func (s *Shards) plan(leases []storage.Lease) {
 			takers = append(takers, l.Station)
 		}
 	}
+	if highest == Skewed { // no clock has a majority, so the station with the most shards prevails
+		takers = []id.Station{slices.MaxFunc(takers, func(a, b id.Station) int { return s.held(a) - s.held(b) })}
+	}
 	if slices.Equal(takers, s.takers) {
 		return
 	}
@@ -280,6 +284,12 @@ func (s *Shards) plan(leases []storage.Lease) {
 			}
 		}
 	}
+}
+
+// held returns the number of shards in a station's lease.
+func (s *Shards) held(station id.Station) int {
+	shards := s.seen[station].Shards
+	return shards.Len()
 }
 
 // yieldsTo reports whether this station hands shards over to a peer. The peer must be known to be alive.

@@ -101,6 +101,25 @@ func TestPriorities(t *testing.T) {
 	})
 }
 
+func TestSkewedStationIsTheLastResort(t *testing.T) {
+	withMembers(t, func(t *testing.T, a *member, add func(id.Station) *station) {
+		a.wish.Store(Skewed) // two stations cannot tell whose clock is wrong
+		b := add("b").serve(t, Skewed)
+		wantOwners(t, 4*time.Second, a)
+
+		c := add("c").serve(t, Willing) // agrees with b
+		b.wish.Store(Willing)
+		wantOwners(t, time.Second, b, c)
+
+		c.link.set(errDown, 0)
+		b.isolated.Store(true)
+		b.wish.Store(Skewed) // the majority is gone, but the older station must not get the shards back
+		wantOwners(t, 6*time.Second, b)
+		b.link.set(errDown, 0)
+		wantOwners(t, 6*time.Second, a)
+	})
+}
+
 func TestFlappingStationTakesNoShards(t *testing.T) {
 	withMembers(t, func(t *testing.T, a *member, add func(id.Station) *station) {
 		flapping := add("b")

@@ -89,7 +89,11 @@ func (m *Member) Elsewhere(object id.Object) id.Station {
 }
 
 // Route implements Cluster.
-func (m *Member) Route(_ context.Context, object id.Object) (id.Station, func(), error) {
+func (m *Member) Route(ctx context.Context, object id.Object) (id.Station, func(), error) {
+	err := m.Node.ConfirmHome(ctx, object, time.Now().Add(m.MaxCallTime))
+	if err != nil && m.Elsewhere(object) == "" {
+		return "", nil, err
+	}
 	return m.Elsewhere(object), func() {}, nil
 }
 

@@ -41,7 +41,8 @@ type Cluster interface {
 	// Elsewhere returns an object's home, or "" if the home is this station.
 	Elsewhere(object id.Object) id.Station
 	// Route is Elsewhere for a request. On shared storage, it waits briefly for a home that is moving or unreachable, and an object that
-	// runs here stays until done is called. done may be called more than once, from any goroutine. Errors: errs.Unavailable.
+	// runs here stays until done is called. done may be called more than once, from any goroutine. A Raft station that was paused
+	// first confirms that it is still the home. Errors: errs.Unavailable.
 	Route(ctx context.Context, object id.Object) (elsewhere id.Station, done func(), err error)
 	// IsHome reports whether this station runs an object right now. It returns false while the station is cut off from its peers.
 	IsHome(object id.Object) bool

@@ -112,6 +112,7 @@ type station struct {
 	registry *registry.Registry
 	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
 	cut      atomic.Bool // the station is partitioned from all others
+	patient  atomic.Bool // the station's takeover delay does not pass
 }
 
 func newNetwork(t *testing.T, names ...id.Station) *network {
@@ -213,6 +214,11 @@ func (s *station) Active() (all []id.Station) {
 	names := slices.Sorted(maps.Keys(s.net.stations))
 	s.net.mu.Unlock()
 	return slices.DeleteFunc(names, func(name id.Station) bool { return s.net.reach(s.name, name) == nil })
+}
+
+// Lost implements replication.Peers.
+func (s *station) Lost(name id.Station) bool {
+	return !s.patient.Load() && s.net.reach(s.name, name) == nil
 }
 
 // Request implements replication.Peers.

@@ -76,7 +76,10 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 			position, known := at[object]
 			return position, known && err == nil
 		}))
-		if c.allResponded(replicas, start) {
+		// The former home may still be running a call, so only a takeover may go on without it.
+		_, yielded := replicas[l.Former]
+		awaitsFormer := !yielded && slices.Contains(left, l.Former) && !c.Peers.Lost(l.Former)
+		if !awaitsFormer && c.allResponded(replicas, start) {
 			return replicas, nil
 		}
 		timeutil.Sleep(ctx, yieldTimeout/10)
