@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 	"unicode"
 
@@ -95,7 +96,7 @@ func measureState(ctx context.Context, store Store, object id.Object, u *model.U
 			return err
 		}
 		for _, item := range page.Items {
-			if !keyspace.IsHistory(item.Key) {
+			if !keyspace.IsHistory(item.Key) && !keyspace.IsExempt(item.Key) {
 				size += memtable.KeyBytes(len(item.Key), len(item.Value))
 			}
 		}
@@ -104,8 +105,10 @@ func measureState(ctx context.Context, store Store, object id.Object, u *model.U
 			return nil
 		}
 		q.After = page.Next
-		if keyspace.IsHistory(q.After) { // skip the rest of the history
-			q.After = keyspace.History + string(unicode.MaxRune)
+		for _, uncounted := range []string{keyspace.History, keyspace.Receipt, keyspace.Expiry + keyspace.Receipt} {
+			if strings.HasPrefix(q.After, uncounted) { // skip the rest of the range
+				q.After = uncounted + string(unicode.MaxRune)
+			}
 		}
 	}
 }

@@ -74,8 +74,8 @@ func (s *State) indexHistory() {
 // Len returns the number of keys, not counting the history.
 func (s *State) Len() int { return s.Table.Len() - s.history.keys }
 
-// Bytes returns the size that counts toward the state limit, which excludes the history.
-func (s *State) Bytes() int64 { return s.Table.Bytes() - s.history.bytes }
+// Bytes returns the size that counts toward the state limit, which excludes the history and the exempt keys.
+func (s *State) Bytes() int64 { return s.Table.Bytes() - s.history.bytes - s.exemptBytes }
 
 // HistorySize returns the number of keys in the history and their total size, measured in the same way as in Bytes.
 func (s *State) HistorySize() (keys int, bytes int64) { return s.history.keys, s.history.bytes }

@@ -50,6 +50,7 @@ type State struct {
 
 	historyTombstones int
 	outboxBytes       int64
+	exemptBytes       int64 // see keyspace.IsExempt
 }
 
 // NewState returns the state of a stored object.
@@ -110,6 +111,9 @@ func (s *State) reindex(key string, before, after []byte) {
 	if keyspace.IsOutbox(key) {
 		s.outboxBytes += rowBytes(key, after) - rowBytes(key, before)
 	}
+	if keyspace.IsExempt(key) {
+		s.exemptBytes += rowBytes(key, after) - rowBytes(key, before)
+	}
 	if expiring, ok := strings.CutPrefix(key, keyspace.Expiry); ok {
 		s.moveExpiry(expiring, parseExpiry(before), parseExpiry(after))
 		key = expiring
@@ -135,7 +139,7 @@ func (s *State) Copy() State {
 	if prefix := s.cache.Missed(); prefix != nil {
 		s.Rows(*prefix, time.Now())
 	}
-	c := State{Table: s.Table.Copy(), cache: s.cache.Copy(), history: s.history, outboxBytes: s.outboxBytes}
+	c := State{Table: s.Table.Copy(), cache: s.cache.Copy(), history: s.history, outboxBytes: s.outboxBytes, exemptBytes: s.exemptBytes}
 	if s.history.byTime != nil {
 		c.history.byTime = s.history.byTime.Copy()
 	}
@@ -149,7 +153,7 @@ func (s *State) Copy() State {
 func (s *State) Adopt(snapshot *State) {
 	s.Table.Adopt(&snapshot.Table)
 	s.expiries, s.cache, s.history = snapshot.expiries, snapshot.cache, snapshot.history
-	s.outboxBytes = snapshot.outboxBytes
+	s.outboxBytes, s.exemptBytes = snapshot.outboxBytes, snapshot.exemptBytes
 }
 
 // These constants approximate memory use in bytes beyond what Bytes counts, as measured by the kernel's TestWeightMatchesHeap.
