@@ -148,6 +148,8 @@ func (t *task) awaitDurable() error {
 	ctx, due := t.ctx, t.deadline
 	if t.err != nil {
 		ctx, due = context.Background(), due.Add(grace)
+	} else if t.wrote && t.call != nil && t.call.Message != nil && t.call.Message.Submitted != nil {
+		t.call.Message.Submitted()
 	}
 	late := waitUntil(ctx, due, t.barrier.done) != nil
 	switch {

@@ -14,6 +14,11 @@ type Message struct {
 	Run        string // name of the global function to call
 	ReceiptKey string
 	Number     uint64
+
+	// Submitted, if not nil, is called once the call has succeeded and its commit is on the way to storage.
+	Submitted func() `json:"-"`
+	// After, if not nil, is a message whose commit storage may still reject. The call fails unless the receiver has its receipt.
+	After *Message `json:"-"`
 }
 
 // MessageCall returns the call that applies a message at its receiver. The call has the ID of the request that sent the message.
