@@ -54,9 +54,9 @@ func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn
 	}
 	// Take the snapshot before acquiring a query slot. Otherwise, a query that is waiting for a busy or loading object would occupy a slot
 	// and hold up queries on other objects.
-	err = x.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) error {
-		q.rows, q.state = tx.Snapshot(p["prefix"])
-		return nil
+	err = x.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) (err error) {
+		q.rows, q.state, err = tx.Snapshot(p["prefix"])
+		return err
 	})
 	if err != nil {
 		return err

@@ -20,7 +20,7 @@ import (
 func (s *station) snapshot(t *testing.T, object id.Object) (state *memtable.State) {
 	t.Helper()
 	err := s.View(t.Context(), object, func(_ context.Context, tx kernel.Tx) error {
-		_, state = tx.Snapshot("")
+		state = tx.State()
 		return nil
 	})
 	if err != nil {

@@ -259,9 +259,9 @@ func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix s
 	if d := tx.o.d; d.isAway(script) {
 		return d.remoteIndex(script), d.checkHasInstances(script)
 	}
-	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) error {
-		rows.Rows, _ = index.Snapshot(prefix)
-		return nil
+	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) (err error) {
+		rows.Rows, _, err = index.Snapshot(prefix)
+		return err
 	})
 	return rows, err
 }
