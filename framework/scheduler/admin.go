@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -33,6 +34,7 @@ type Admin struct {
 	Disabled bool
 
 	problems problemScan
+	delays   atomic.Pointer[[]Delay]
 }
 
 // Store is the part of storage that Admin uses to list jobs.

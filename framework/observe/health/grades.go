@@ -73,6 +73,7 @@ const (
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonMessages  ReasonKind = "messages"    // an object's messages cannot be delivered
+	ReasonLate      ReasonKind = "late"        // an object's due jobs or messages have been waiting for a long time
 	ReasonInstances ReasonKind = "instances"   // a script's instances cannot be updated, or are near their limit
 	ReasonJobsOff   ReasonKind = "jobs_off"    // a station was started with no_jobs
 	ReasonPaused    ReasonKind = "paused_jobs" // a restored or imported object's jobs have not been resumed

@@ -185,6 +185,19 @@ func MessagesReason(object id.Object, job string, length int, failure string, ga
 	return r
 }
 
+// LateReasons reports a problem if a due job, or its first message, has waited for more than a minute. For an instance, the problem is
+// that of its script.
+func LateReasons(object id.Object, job string, waited time.Duration) []Reason {
+	if waited <= time.Minute {
+		return nil
+	}
+	return []Reason{{
+		Kind: ReasonLate, Grade: Warning, Object: object.Script(), Since: time.Now().Add(-waited), Weight: uint64(waited.Seconds()),
+		Problem: fmt.Sprintf("The job %q of %s is %s behind.", job, object, Duration(waited)),
+		Advice:  fmt.Sprintf("Run \"station jobs ls %s\" to see what is waiting.", object),
+	}}
+}
+
 // PausedJobsReason reports an object whose jobs were paused by a restore or an import and have not been resumed.
 func PausedJobsReason(object id.Object) Reason {
 	return Reason{

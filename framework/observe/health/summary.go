@@ -30,6 +30,7 @@ var phrases = []struct {
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonMessages, "messages from %s are stuck", "messages from %d objects are stuck"},
+	{ReasonLate, "jobs or messages of %s are late", "jobs or messages of %d objects are late"},
 	{ReasonInstances, "the instances of %s need attention", "the instances of %d scripts need attention"},
 	{ReasonJobsOff, "jobs are off on %s", "jobs are off on %d stations"},
 	{ReasonPaused, "jobs for %s are paused", "jobs for %d objects are paused"},
