@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -95,6 +96,10 @@ type luaVM struct {
 
 func (v luaVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
 	p := v.program
+	if r.Call.Method == "RAW" { // see sendRaw
+		to, run, _ := strings.Cut(string(r.Call.Body), " ")
+		return model.Result{}, o.Send(id.Object(to), messages.Message{Sent: time.Now(), Run: run})
+	}
 	if r.Call.Message != nil {
 		p.attempts.Add(1)
 		var value struct{ N int }
@@ -131,6 +136,12 @@ func (n *network) call(object id.Object, method, body string) error {
 func (n *network) send(sender, receiver id.Object, function string, from, to int) {
 	n.t.Helper()
 	n.check(n.post(sender, receiver, function, from, to, 0))
+}
+
+// sendRaw sends a message that objects.send would refuse.
+func (n *network) sendRaw(sender, receiver id.Object, function string) {
+	n.t.Helper()
+	n.check(n.call(sender, "RAW", string(receiver)+" "+function))
 }
 
 func (n *network) check(err error) {

@@ -217,6 +217,7 @@ func TestMessageOutlivesReceipt(t *testing.T) {
 		kill := sync.OnceFunc(func() { n.run.kill() })
 		n.before = func(_ id.Object, number int) {
 			if number == 2 {
+				time.Sleep(time.Millisecond) // lets the first message become durable
 				kill()
 			}
 		}

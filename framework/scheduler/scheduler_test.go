@@ -39,6 +39,8 @@ type machine struct {
 	away        atomic.Bool       // another station runs the objects
 	departed    atomic.Bool       // the objects belong to another station on shared storage
 	homeChecks  atomic.Int64      // number of IsHome calls
+	// intercept, if not nil, runs before each batch of commits is stored. An error rejects the batch.
+	intercept func(commits []storage.Commit) error
 
 	mu  sync.Mutex
 	ran map[string][]time.Time // the start times of each job
@@ -68,7 +70,7 @@ func newMachine(t *testing.T) *machine {
 // start starts a station that serves the given objects.
 func (m *machine) start(objects ...id.Object) *run {
 	r := &run{machine: m, Storage: m.disk.New(), loaded: map[id.Object]int{}}
-	r.queued = &storagetest.Queued{Storage: r.Storage}
+	r.queued = &storagetest.Queued{Storage: interceptedStorage{r.Storage, m.intercept}}
 	if err := r.Configure(m.t.Context(), plugin.Config{Station: "s1", DataDir: "data"}); err != nil {
 		m.t.Fatal(err)
 	}
@@ -93,6 +95,9 @@ func (m *machine) start(objects ...id.Object) *run {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
+		var measuring sync.WaitGroup
+		defer measuring.Wait()
+		measuring.Go(func() { r.admin.MeasureDelays(ctx, log) })
 		s.Run(ctx, scheduler.Options{
 			Queue: queue, Courier: &courier, Store: r, IsHome: m.isHome, RunningJobsFile: m.runningFile, Log: log,
 		})
@@ -131,6 +136,21 @@ func (r *run) kill() {
 func (r *run) Up() bool { return !r.ended.Load() }
 
 func (r *run) Begin(commits []storage.Commit, done func([]error)) { r.queued.Begin(commits, done) }
+
+// interceptedStorage passes each batch to machine.intercept, if that is set.
+type interceptedStorage struct {
+	storage.Storage
+	intercept func(commits []storage.Commit) error
+}
+
+func (s interceptedStorage) Commit(ctx context.Context, commits []storage.Commit) []error {
+	if s.intercept != nil {
+		if err := s.intercept(commits); err != nil {
+			return slices.Repeat([]error{err}, len(commits))
+		}
+	}
+	return s.Storage.Commit(ctx, commits)
+}
 
 func (r *run) Load(ctx context.Context, object id.Object) (storage.Object, error) {
 	r.mu.Lock()
