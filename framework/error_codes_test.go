@@ -102,6 +102,7 @@ var publicCodes = map[string]map[string]string{
 		"import_in_progress": "Another request is importing an object with this ID.",
 		"import_too_large":   "The archive's contents exceed a per-object limit. Raise the setting that the message names.",
 		"has_instances":      "The script cannot be deleted while it has instances.",
+		"index_incomplete":   "A script's index is full, so a query could miss instances. Delete instances, or raise `limits.state`.",
 		"instance_deleting":  "An earlier instance with this name is still being deleted. Try again shortly.",
 		"instance_limit":     "The script already has as many instances as `object.instances.max` allows.",
 		"instance_rate":      "The visitor's address has created too many instances. See `limits.instances_per_hour`.",
