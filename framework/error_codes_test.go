@@ -160,6 +160,7 @@ var publicCodes = map[string]map[string]string{
 		"file_changed":    "The file was replaced or deleted before it could be sent. Try again.",
 		"internal":        "An internal error occurred. See the station's log.",
 		"not_ready":       "The station failed the readiness check at `/health/ready`. The message explains why.",
+		"unhealthy":       "`/health/status` found a critical problem. `station health` shows the problem.",
 		"out_of_sequence": "A change reached storage out of order and was not stored. Try again.",
 		"out_of_service":  "The object's data cannot be read. The object's metadata shows the reason.",
 		"outcome_unknown": "The change may or may not have been saved. Check before you send the request again.",

@@ -35,6 +35,8 @@ func TestClosedGate(t *testing.T) {
 		{true, "GET", "http://10.0.0.5/health", 200, `"ready":false`},
 		{true, "GET", "http://10.0.0.5/health/ready", 503, `"code":"not_ready"`},
 		{true, "GET", "http://station.example.com/health/ready", 503, `"code":"not_ready"`},
+		{true, "GET", "http://station.example.com/health/status", 503, `"code":"no_lease"`},
+		{false, "GET", "http://localhost/health/status", 503, reason},
 		{true, "GET", "http://10.0.0.5/health/summary", 503, `"code":"no_lease"`},
 		{true, "GET", "http://shop.example.com/health", 503, `"code":"no_lease"`},
 	} {

@@ -26,12 +26,17 @@ func (x monitorHandler) logs(ctx context.Context, object id.Object, p args) (*ap
 	if page.Next == "" || len(page.Entries) == q.Limit {
 		page.Scanned = 0 // reported only if the scan stopped early
 	}
+	note := ""
+	if object == "" && len(x.Instances.Scripts()) > 0 {
+		note = "Instances' logs are not searched, but their warnings and errors are copied to their script's log."
+	}
 	return &apitypes.LogPage{
 		ObjectID:   object,
 		Logs:       convertAll(page.Entries, toStoredLogEntry),
 		Count:      len(page.Entries),
 		NextCursor: page.Next,
 		Scanned:    page.Scanned,
+		Note:       note,
 	}, err
 }
 

@@ -13,11 +13,10 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// servePublic serves a request to the public listener (configured with serves = "objects"). This listener offers only /health,
-// /health/ready and calls to public objects. The API and its aliases are not available, so ?state=true is passed to the script as an
-// ordinary parameter.
+// servePublic serves a request to the public listener (configured with serves = "objects"). This listener offers only the health checks
+// and calls to public objects. The API and its aliases are not available, so ?state=true is passed to the script as an ordinary parameter.
 func (x dispatcher) servePublic() error {
-	if path := x.path(); path == "/health" || path == "/health/ready" {
+	if path := x.path(); path == "/health" || path == "/health/ready" || path == "/health/status" {
 		return x.run(x.routes.byPattern(path), "", "", nil)
 	}
 	if x.Mount == "" {

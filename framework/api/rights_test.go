@@ -151,6 +151,8 @@ func TestHealthHidesDetails(t *testing.T) {
 	if strings.Contains(got.body, "secret") {
 		t.Errorf("/health/ready got %s", got.body)
 	}
+	public.do("GET", "/health/status", "").want(t, 503,
+		`{"status":"error","error":"There is a critical problem. Run \"station health\" for details.","code":"unhealthy"}`)
 	if got := s.do("GET", "/health", ""); !strings.Contains(got.body, "secret") {
 		t.Errorf("an operator got %s", got.body)
 	}

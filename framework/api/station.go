@@ -6,6 +6,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -50,6 +51,14 @@ func (x monitorHandler) ready(ctx context.Context, object id.Object, p args) (*a
 // health serves GET /health. It responds with 200 even if checks fail.
 func (x monitorHandler) health(context.Context, id.Object, args) (*apitypes.Health, error) {
 	return x.toHealth(x.checks()), nil
+}
+
+// healthStatus serves GET /health/status, which is for uptime monitors. It responds with 503 if there is a critical problem.
+func (x monitorHandler) healthStatus(ctx context.Context, _ id.Object, _ args) (*apitypes.OK, error) {
+	if x.Views.IsCritical(ctx) {
+		return nil, errs.New(errs.Unavailable, "unhealthy", `There is a critical problem. Run "station health" for details.`)
+	}
+	return &apitypes.OK{}, nil
 }
 
 func (x *exchange) toHealth(h health.Health) *apitypes.Health {

@@ -72,6 +72,7 @@ func (d *Dispatcher) logInScript(t *task) {
 	if d.Shards != nil {
 		log = d.Scripts.LogFailure
 	}
+	t.failure.fields["in_instance_log"] = t.logStored
 	fields, err := json.Marshal(t.failure.fields)
 	if err == nil {
 		f := InstanceFailure{RequestID: t.call.RequestID, Version: t.source.Version, Message: t.failure.message, Fields: fields}
@@ -82,10 +83,11 @@ func (d *Dispatcher) logInScript(t *task) {
 	}
 }
 
-// InstanceFailure is the log entry of an instance's failed call.
+// InstanceFailure is the log entry of an instance's failed call, or a warning or an error that the instance logged.
 type InstanceFailure struct {
 	RequestID string
 	Version   uint64
+	Level     storage.Level // storage.Error if empty
 	Message   string
 	Fields    []byte
 }
@@ -97,7 +99,7 @@ func (d *Dispatcher) LogFailure(ctx context.Context, script id.Object, f Instanc
 			return nil, model.MovingError(o.id)
 		}
 		tx := &transaction{o: o, requestID: f.RequestID, source: f.Version}
-		if err := cmp.Or(o.checkService(), tx.append(storage.Error, f.Message, f.Fields)); err != nil {
+		if err := cmp.Or(o.checkService(), tx.append(cmp.Or(f.Level, storage.Error), f.Message, f.Fields)); err != nil {
 			return nil, err
 		}
 		return tx.save()

@@ -37,13 +37,15 @@ type CallEvent struct {
 	Started time.Time
 	Ended   time.Time
 
-	Found         bool     // the object is in service, or was when the call arrived
-	Moved         bool     // the call was rejected because the object runs on another station; that station counts the call
-	Failed        bool     // the object or the station failed; a client error does not count as a failure
-	Recordable    bool     // the object still runs on this station, and `object.recorded` allows recording the call
-	Saved         bool     // the call committed changes to its object; after an error the commit is unconfirmed
-	External      bool     // the call may have had an effect outside its object
-	RefusedEmails []string // for each email that the station refused, the reason why
+	Found         bool            // the object is in service, or was when the call arrived
+	Moved         bool            // the call was rejected because the object runs on another station; that station counts the call
+	Failed        bool            // the object or the station failed; a client error does not count as a failure
+	Recordable    bool            // the object still runs on this station, and `object.recorded` allows recording the call
+	Saved         bool            // the call committed changes to its object; after an error the commit is unconfirmed
+	External      bool            // the call may have had an effect outside its object
+	RefusedEmails []string        // for each email that the station refused, the reason why
+	Logged        []storage.Entry // the entries that the script logged; their IDs must not be read
+	LogStored     bool            // the call's entries were committed; an instance that does not exist has no log
 }
 
 // BatchEvent describes a batch of commits that storage has processed.
@@ -95,6 +97,8 @@ func (t *task) event(err error, started time.Time) CallEvent {
 		Saved:         t.saved && !harmless(err),
 		External:      t.external,
 		RefusedEmails: t.refusedEmails,
+		Logged:        t.logged,
+		LogStored:     t.logStored,
 	}
 }
 

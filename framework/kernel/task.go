@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // task is a unit of work in a mailbox: a call, or a function that runs between calls.
@@ -46,8 +47,10 @@ type task struct {
 	writer      bool     // the call has returned to the mailbox in order to write
 	retries     int      // number of times the call has been rerun
 
-	refusedEmails []string // see transaction.refusedEmails
-	failure       *failure // see logInScript
+	refusedEmails []string        // see transaction.refusedEmails
+	failure       *failure        // see logInScript
+	logged        []storage.Entry // see CallEvent.Logged
+	logStored     bool
 
 	memo            model.Memo
 	releaseResponse func() // undoes Dispatcher.reserveResponse, or nil

@@ -1,7 +1,9 @@
 package observe
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -169,7 +171,7 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 		case changefeed.Object:
 			c.Objects = append(c.Objects, v.changedObject(change.Object))
 		case changefeed.Entry:
-			if filter != nil && (named || len(q.Objects) == 0) && filter.Match(change.Entry) {
+			if filter != nil && (named || len(q.Objects) == 0) && filter.Match(change.Entry) && !q.selectsOriginal(change) {
 				c.Entries = append(c.Entries, logs.Entry{Object: change.Object, Entry: *change.Entry})
 			}
 		case changefeed.Key:
@@ -187,6 +189,20 @@ func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Chang
 		}
 	}
 	return c
+}
+
+// selectsOriginal reports whether a log entry is the copy of an instance's entry that the query selects too.
+func (q *ChangesQuery) selectsOriginal(c *changefeed.Change) bool {
+	if !bytes.Contains(c.Entry.Fields, []byte(`"in_instance_log":true`)) {
+		return false
+	}
+	var fields struct{ Instance string }
+	onlyCopies := slices.ContainsFunc(q.Logs.Fields, func(f storage.FieldFilter) bool { return f.Name == "instance" })
+	if onlyCopies || json.Unmarshal(c.Entry.Fields, &fields) != nil {
+		return false
+	}
+	original := c.Object + ":" + id.Object(fields.Instance)
+	return q.Only.Contains(original) && (len(q.Objects) == 0 || slices.Contains(q.Objects, original))
 }
 
 // changedObject returns the current state of an object or module.

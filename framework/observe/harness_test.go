@@ -32,6 +32,8 @@ type fixture struct {
 	memory *storagetest.Memory
 	down   atomic.Bool          // storage rejects changes
 	before atomic.Pointer[hook] // called before each commit batch; see storagetest.Memory.OnCommit
+
+	unwatched bool // a file watcher would keep a synctest bubble from ever being idle
 }
 
 type hook func([]storage.Commit) error
@@ -72,11 +74,21 @@ func newFixture(t *testing.T, files ...string) *fixture {
 	return b
 }
 
+// newBubbleFixture starts a station without scripts for use with synctest.
+func newBubbleFixture(t *testing.T) *fixture {
+	t.Helper()
+	b := &fixture{t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), unwatched: true}
+	b.memory.OnCommit = b.hook
+	b.start()
+	t.Cleanup(b.Close)
+	return b
+}
+
 func (b *fixture) start() {
 	b.t.Helper()
 	c := server.Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
 	c.Limits = config.DefaultLimits()
-	c.Scripts, c.Watch = b.dir, true
+	c.Scripts, c.Watch = b.dir, !b.unwatched
 	var err error
 	s := store{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: "s1", DataDir: "d"})}, b}
 	b.Server, err = server.Open(context.Background(), c, s, noPlugins{})

@@ -3,6 +3,7 @@ package observe
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -47,6 +48,34 @@ func (v *Views) Summary(ctx context.Context, scope token.Scope) health.Summary {
 	return health.Summarize(reasons)
 }
 
+const (
+	// statusAge is how long IsCritical reuses a result.
+	statusAge = time.Second
+	// statusTimeout is how long the checks may take before IsCritical treats the station as stuck.
+	statusTimeout = 10 * time.Second
+)
+
+// cachedStatus is the last result of IsCritical.
+type cachedStatus struct {
+	mu       sync.Mutex
+	expires  time.Time
+	critical bool
+}
+
+// IsCritical reports whether the Summary is critical. Anyone can cause a call, so all callers share one result for statusAge.
+func (v *Views) IsCritical(ctx context.Context) bool {
+	s := &v.status
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !time.Now().Before(s.expires) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), statusTimeout) // one client must not spoil the result by leaving
+		defer cancel()
+		s.critical = v.Summary(ctx, "").Grade == health.Critical || ctx.Err() != nil
+		s.expires = time.Now().Add(statusAge)
+	}
+	return s.critical
+}
+
 // Watch starts sampling the CPU load, saving the objects' usage and, if there are recipients, sending alerts. Call it once, before
 // serving PeerHandlers. The returned stop function cancels these tasks and waits for them to finish.
 func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
@@ -75,14 +104,20 @@ func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Durat
 	}
 }
 
-// healthReport is a station's response to a health request.
-type healthReport struct {
-	Reasons []health.Reason `json:"reasons"`
-	Alerts  *alert.Memory   `json:"alerts"` // nil if alerts are not configured
+// healthRequest asks a station for its problems.
+type healthRequest struct {
+	Key string `json:"key"` // for hashing the secrets; random for each request
 }
 
-func (v *Views) localHealth(ctx context.Context, _ struct{}) healthReport {
-	report := healthReport{Reasons: v.localReasons(ctx)}
+// healthReport is a station's response to a health request.
+type healthReport struct {
+	Reasons []health.Reason     `json:"reasons"`
+	Alerts  *alert.Memory       `json:"alerts"`  // nil if alerts are not configured
+	Secrets health.SecretHashes `json:"secrets"` // nil if the station runs an earlier version
+}
+
+func (v *Views) localHealth(ctx context.Context, r healthRequest) healthReport {
+	report := healthReport{Reasons: v.localReasons(ctx), Secrets: health.HashSecrets(r.Key, v.Secrets)}
 	if v.alerts != nil {
 		memory := v.alerts.Memory()
 		report.Alerts = &memory
@@ -98,19 +133,23 @@ func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]a
 
 func (v *Views) gatherReasons(ctx context.Context) ([]health.Reason, map[id.Station]alert.Memory) {
 	stations := append([]id.Station{v.Station}, v.Cluster.ActivePeers()...)
-	reports := gather(ctx, v, stations, healthPath, struct{}{}, v.localHealth)
+	reports := gather(ctx, v, stations, healthPath, healthRequest{Key: rand.Text()}, v.localHealth)
 	reasons := v.Cluster.PeerReasons(func(station id.Station) bool {
 		_, ok := reports[station]
 		return ok
 	})
 	memories := map[id.Station]alert.Memory{}
+	secrets := map[id.Station]health.SecretHashes{}
 	for station, t := range reports {
 		reasons = append(reasons, t.Reasons...)
 		if t.Alerts != nil && station != v.Station {
 			memories[station] = *t.Alerts
 		}
+		if t.Secrets != nil {
+			secrets[station] = t.Secrets
+		}
 	}
-	return reasons, memories
+	return append(reasons, health.SecretsReasons(secrets)...), memories
 }
 
 // localReasons returns the problems affecting this station and the objects that it runs. It never waits for or loads an object.
@@ -120,6 +159,7 @@ func (v *Views) localReasons(ctx context.Context) []health.Reason {
 	if v.Data != "" {
 		disk, err := health.MeasureDisk(ctx, v.Data)
 		all = append(all, health.DiskReasons(disk, v.Shared, err)...)
+		all = append(all, health.InodeReasons(disk)...)
 	}
 	all = append(all, health.BusyReasons(v.Machine.Busy(ctx))...)
 	all = append(all, v.callReasons()...)

@@ -1,9 +1,11 @@
 package observe_test
 
 import (
+	"context"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
@@ -74,7 +76,7 @@ function send() error("no such address") end`,
 	b.get("mail")
 	s = summary(health.Critical, "The object mail has errors and a job for mail has failed permanently.")
 	p := s.Reasons[1].Text()
-	if !strings.HasPrefix(p, "A job for mail failed permanently. Last failure: send: ") || !strings.Contains(p, "no such address") ||
+	if !strings.HasPrefix(p, "A job for mail failed permanently. ") || strings.Contains(p, "no such address") ||
 		!strings.Contains(p, `"station jobs retry mail"`) {
 		t.Errorf("the reason is %s", p)
 	}
@@ -87,7 +89,7 @@ function send() error("no such address") end`,
 
 	b.save("news.lua", broken)
 	s = summary(health.Warning, "The object news is out of sync with its script file.")
-	if p := s.Reasons[0].Problem; !strings.Contains(p, "news.lua:2: ") || !strings.Contains(p, "version 2 is still running") {
+	if p := s.Reasons[0].Problem; !strings.HasSuffix(p, "news.lua:2.") || !strings.Contains(p, "version 2 is still running") {
 		t.Errorf("the reason is %s", p)
 	}
 	b.save("news.lua", returns("none"))
@@ -136,4 +138,26 @@ function GET() return #log.query{} end`)
 	if s := b.Views.Summary(t.Context(), ""); s.Grade != health.OK {
 		t.Errorf("summary after the calls ended = %+v, want ok", s)
 	}
+}
+
+// TestIsCritical checks that a flood of monitors' requests runs the checks once per second, and that only a critical problem counts.
+func TestIsCritical(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBubbleFixture(t)
+		runs, grade := 0, health.Warning
+		b.Views.Checks = append(b.Views.Checks, func(context.Context) []health.Reason {
+			runs++
+			return []health.Reason{{Kind: health.ReasonBackup, Grade: grade}}
+		})
+		for range 100 {
+			if b.Views.IsCritical(t.Context()) || runs != 1 {
+				t.Fatalf("a warning is critical, or the checks ran %d times", runs)
+			}
+		}
+		grade = health.Critical
+		time.Sleep(time.Second)
+		if !b.Views.IsCritical(t.Context()) {
+			t.Error("the critical problem is not reported")
+		}
+	})
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Options are the dependencies of Views. All fields except Data, Checks and MoreMetrics are required.
+// Options are the dependencies of Views. All fields except Data, Secrets, Checks and MoreMetrics are required.
 type Options struct {
 	Station id.Station
 	Version string // version of the station binary
@@ -36,6 +36,7 @@ type Options struct {
 	Sources   Sources
 	Cluster   Cluster
 	Listeners *events.Quota
+	Secrets   map[string]string // the scripts' secrets, by name
 
 	// Redaction returns the redaction rules that an object's script declares.
 	Redaction func(ctx context.Context, object id.Object) (Redaction, error)
@@ -77,6 +78,7 @@ type Views struct {
 	Options
 	started time.Time
 	alerts  *alert.Alerts // nil if no alerts are configured
+	status  cachedStatus
 }
 
 // NewViews returns the views of a station and records the current time as the station's start time.

@@ -35,6 +35,9 @@ type Spec struct {
 type Host struct {
 	MemoryLimit int64 // each plugin's soft memory limit in bytes, or 0 for none; set it before a plugin starts
 
+	// OnCrash, if not nil, is called when a plugin that is in service exits or fails. Set it before calling Supervise.
+	OnCrash func(Spec)
+
 	log      *slog.Logger
 	run      *runDir
 	lifeline *os.File // the read end, which plugins inherit

@@ -181,14 +181,13 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 	for wait := backoffMin; ; {
 		if p != nil {
 			began := time.Now()
-			err := s.watch(ctx, p)
+			s.watch(ctx, p)
 			if ctx.Err() != nil {
 				return
 			}
 			if time.Since(began) > pingEvery { // the plugin ran for a while; back off only after failed starts
 				wait = backoffMin
 			}
-			s.host.log.Error("plugin is down; restarting it", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -207,7 +206,7 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 
 // watch keeps a plugin in service until the plugin exits or fails. If ctx is done first, watch shuts the plugin down
 // gracefully. The process is no longer running when watch returns.
-func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
+func (s *Supervisor) watch(ctx context.Context, p *Plugin) {
 	use, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, 2) // one error from each goroutine below
@@ -225,12 +224,13 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 		fail(err)
 	})
 
+	var err error
 	select {
 	case <-ctx.Done():
 		s.finish(ctx, p, <-served)
 		all.Wait()
 		s.use.Down(ctx.Err())
-		return ctx.Err()
+		return
 	case <-p.gone:
 		err = p.exitError()
 	case err = <-failed:
@@ -245,11 +245,14 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 		st.PID, st.Since = 0, time.Time{}
 		st.setProblem(err.Error())
 	})
+	if s.host.OnCrash != nil {
+		s.host.OnCrash(s.spec)
+	}
 	s.use.Down(err)
 	cancel()
 	p.kill()
 	all.Wait()
-	return err
+	s.host.log.Error("plugin is down; restarting it", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
 }
 
 // serve runs Use.Serve until ctx is done. An earlier return from Use.Serve is an error.

@@ -22,7 +22,6 @@ const delayPause = 10 * time.Second
 // Delay describes an object's oldest due job or undelivered message.
 type Delay struct {
 	Object id.Object
-	Job    string        // the job's title, redacted and shortened
 	Waited time.Duration // since the work became due, or since this station could first run it if that is later
 }
 
@@ -94,7 +93,7 @@ func (a *Admin) delayOf(ctx context.Context, object id.Object) (d Delay, err err
 			}
 		}
 		if waited := now.Sub(since); waited > d.Waited {
-			d = Delay{object, quotedTitle(j), waited}
+			d = Delay{object, waited}
 		}
 	}
 	return d, err

@@ -127,7 +127,7 @@ func (r *run) delays() string {
 	var all []string
 	for _, d := range r.admin.Delays() {
 		if d.Waited > time.Minute {
-			all = append(all, fmt.Sprint(d.Object, ": ", d.Job))
+			all = append(all, string(d.Object))
 		}
 	}
 	slices.Sort(all)
@@ -154,10 +154,10 @@ func TestLateMessages(t *testing.T) {
 		n.send("a", "b", "note", 1, 200)
 		n.send("c", "missing", "note", 1, 1)
 		n.run.expectDelays(55*time.Second, "")
-		n.run.expectDelays(20*time.Second, "a: messages to b")
+		n.run.expectDelays(20*time.Second, "a")
 		n.boot()
 		n.run.expectDelays(55*time.Second, "")
-		n.run.expectDelays(20*time.Second, "a: messages to b")
+		n.run.expectDelays(20*time.Second, "a")
 		n.run.expectDelays(2*time.Minute, "")
 		n.expectEmpty("a")
 	})
@@ -173,7 +173,7 @@ func TestLateJobs(t *testing.T) {
 		n.away.Store(true) // keeps the jobs from running
 		n.start("a", "b")
 		n.run.expectDelays(time.Hour+55*time.Second, "")
-		n.run.expectDelays(20*time.Second, "a: slow")
+		n.run.expectDelays(20*time.Second, "a")
 		n.mu.Lock()
 		if len(n.run.loaded) > 0 {
 			t.Errorf("objects were loaded: %v", n.run.loaded)

@@ -172,7 +172,7 @@ func TestFailingMessage(t *testing.T) {
 		n.expect("b", "a", "1 2 ")
 		n.expect("c", "a", "1 2 ")
 		n.expect("b", "c", "1 2 ")
-		if q := n.stuck("a"); q == nil || q.Length != 3 || q.GaveUp || !strings.Contains(q.Error, "not 3") {
+		if q := n.stuck("a"); q == nil || q.Length != 3 || q.GaveUp || !strings.Contains(n.jobs("a")[0].Error, "not 3") {
 			t.Errorf("the stuck queue is %+v", q)
 		}
 
@@ -233,7 +233,7 @@ func TestMessageOutlivesReceipt(t *testing.T) {
 		if receipts := n.rows("b", keyspace.Receipt); len(receipts) > 0 {
 			t.Errorf("expired receipts remain: %v", receipts)
 		}
-		if q := n.stuck("a"); q == nil || !q.GaveUp || !strings.Contains(q.Error, "may no longer know") {
+		if q := n.stuck("a"); q == nil || !q.GaveUp || !strings.Contains(n.jobs("a")[0].Error, "may no longer know") {
 			t.Fatalf("the stuck queue is %+v", q)
 		}
 		_, err := n.run.admin.RetryJobs(t.Context(), "a", "")

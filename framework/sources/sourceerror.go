@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/athome"
-	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/health"
@@ -177,9 +176,6 @@ func (e *Errors) All() map[id.Object]SourceError {
 	return all
 }
 
-// maxQuoted is the maximum number of bytes that a health problem quotes from an error message.
-const maxQuoted = 300
-
 // HealthReasons reports the source errors as health problems.
 func (e *Errors) HealthReasons(context.Context) (all []health.Reason) {
 	for object, t := range e.All() {
@@ -188,8 +184,8 @@ func (e *Errors) HealthReasons(context.Context) (all []health.Reason) {
 		if t.Serving == 0 {
 			r.Grade, serves = health.Critical, "no version is running"
 		}
-		r.Problem = fmt.Sprintf("The script file for %s is not live (%s), and %s. Error in %s: %s",
-			object, t.Kind, serves, t.place(), health.Ended(textutil.Clip(t.Message, maxQuoted)))
+		r.Problem = fmt.Sprintf("The script file for %s is not live (%s), and %s. The error is in %s.", object, t.Kind, serves, t.place())
+		r.Advice = `Run "station check" in the station's folder for details.`
 		all = append(all, r)
 	}
 	return all

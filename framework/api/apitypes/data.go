@@ -215,6 +215,7 @@ type LogPage struct {
 	Count      int        `json:"count"` // entries on this page
 	NextCursor string     `json:"next_cursor,omitzero"`
 	Scanned    int        `json:"scanned,omitzero"` // entries examined, if the scan stopped before the page was full
+	Note       string     `json:"note,omitzero"`    // says what a search of all objects omits
 }
 
 // LogEntry is a single log entry.

@@ -78,7 +78,7 @@ type HealthSummary struct {
 	Problems []Problem `json:"problems"` // worst first, at most 100
 	Omitted  int       `json:"omitted"`  // problems that are not listed
 
-	Notes      []string `json:"notes,omitempty"`      // facts that are worth knowing but are not problems
+	Notes      []string `json:"notes,omitzero"`       // facts that are worth knowing but are not problems
 	LastBackup Time     `json:"last_backup,omitzero"` // when the last good scheduled backup started
 }
 

@@ -161,7 +161,7 @@ const maxListed = 10
 func list(reasons []health.Reason, others int) string {
 	var b strings.Builder
 	for i := range reasons[:min(len(reasons), maxListed)] {
-		fmt.Fprintf(&b, "- %s\n", reasons[i].Text())
+		fmt.Fprintf(&b, "- %s\n", strings.ReplaceAll(reasons[i].Text(), "<", "‹")) // a key or a file name must not become a chat's markup
 	}
 	if more := len(reasons) + others - maxListed; more > 0 {
 		fmt.Fprintf(&b, "- and %d more: run \"station health\"\n", more)

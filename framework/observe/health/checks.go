@@ -11,8 +11,11 @@ type Health struct {
 	Checks []Check // CheckPlugins, CheckStorage and CheckRegistry in this order, plus CheckReplicas in a cluster
 }
 
-// Disk is the free and total space on a disk, in bytes.
-type Disk struct{ Free, Total uint64 }
+// Disk is the free and total space on a disk.
+type Disk struct {
+	Free, Total             uint64 // bytes
+	FreeInodes, TotalInodes uint64 // zero if the file system has no such limit
+}
 
 // Check is the result of one readiness check.
 type Check struct {

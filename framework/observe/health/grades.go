@@ -25,7 +25,8 @@ const (
 	Critical Grade = "critical" // calls or jobs are failing, or soon will
 )
 
-// Reason describes one health problem.
+// Reason describes one health problem. Alerts send its text to other machines, so the text must not quote a script's error or anything else
+// that a visitor may have written. The advice names the command that shows such details.
 type Reason struct {
 	Kind    ReasonKind `json:"kind"`
 	Grade   Grade      `json:"grade"`
@@ -61,9 +62,12 @@ type ReasonKind string
 const (
 	ReasonPlugin    ReasonKind = "plugin"      // a plugin is down or unhealthy
 	ReasonLoss      ReasonKind = "loss"        // storage has lost data
+	ReasonCrashes   ReasonKind = "crashes"     // a station or one of its plugins has crashed repeatedly
 	ReasonDisk      ReasonKind = "disk"        // the disk is almost full
+	ReasonInodes    ReasonKind = "inodes"      // the disk has room for few more files
 	ReasonStation   ReasonKind = "station"     // a station does not respond
 	ReasonCluster   ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
+	ReasonSecrets   ReasonKind = "secrets"     // the stations do not all have the same secrets
 	ReasonTLS       ReasonKind = "certificate" // a host name has no TLS certificate, or its renewal is failing
 	ReasonDeploy    ReasonKind = "deployment"  // a station has not been able to finish a deployment
 	ReasonRestore   ReasonKind = "restore"     // a restore has deleted an object and has not imported its replacement

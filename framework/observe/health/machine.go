@@ -133,7 +133,7 @@ func MeasureDisk(ctx context.Context, folder string) (Disk, error) {
 	if err != nil {
 		return Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "Cannot determine the free disk space in %s.", folder)
 	}
-	return Disk{Free: u.Free, Total: u.Total}, nil
+	return Disk{Free: u.Free, Total: u.Total, FreeInodes: u.InodesFree, TotalInodes: u.InodesTotal}, nil
 }
 
 // percent clamps p to the range 0 to 100 and rounds it to one decimal place.

@@ -52,15 +52,12 @@ const (
 // DiskReasons reports a problem if the data folder's disk is almost full. shared means that the objects are stored elsewhere. err is the
 // error, if any, from measuring the disk space.
 func DiskReasons(d Disk, shared bool, err error) []Reason {
-	r := Reason{Kind: ReasonDisk, Grade: Warning}
-	switch {
-	case err != nil:
-		r.Problem = err.Error()
-		return []Reason{r}
-	case d.Free >= lowBytes || d.Free >= d.Total/lowPart:
+	if err != nil {
+		return []Reason{{Kind: ReasonDisk, Grade: Warning, Problem: err.Error()}}
+	}
+	r := Reason{Kind: ReasonDisk, Grade: spaceGrade(d.Free, d.Total, 1)}
+	if r.Grade == OK {
 		return nil
-	case d.Free < veryLowBytes && d.Free < d.Total/veryLowPart:
-		r.Grade = Critical
 	}
 	effect := "When the disk is full, changes cannot be saved and calls fail. " +
 		"Run \"station ls -l\" to find large objects, or set log_retention to remove old log entries."
@@ -70,6 +67,34 @@ func DiskReasons(d Disk, shared bool, err error) []Reason {
 	}
 	r.Problem = fmt.Sprintf("The disk that holds the data folder has %d MiB free out of %d MiB. %s", d.Free>>20, d.Total>>20, effect)
 	return []Reason{r}
+}
+
+// bytesPerInode converts the thresholds for free space to inodes. It is the default ratio of ext4.
+const bytesPerInode = 16 << 10
+
+// InodeReasons reports a problem if the data folder's disk has few inodes left.
+func InodeReasons(d Disk) []Reason {
+	grade := spaceGrade(d.FreeInodes, d.TotalInodes, bytesPerInode)
+	if grade == OK {
+		return nil
+	}
+	return []Reason{{
+		Kind: ReasonInodes, Grade: grade,
+		Problem: fmt.Sprintf("The disk that holds the data folder has %d inodes free out of %d. Each file needs one, so without inodes, "+
+			"changes cannot be saved even if there is free space.", d.FreeInodes, d.TotalInodes),
+		Advice: `Delete instances or files, or enlarge the file system. "df -i" shows the free inodes.`,
+	}}
+}
+
+// spaceGrade grades the free space on a disk, counted in units of the given number of bytes.
+func spaceGrade(free, total, unit uint64) Grade {
+	switch {
+	case free < veryLowBytes/unit && free < total/veryLowPart:
+		return Critical
+	case free < lowBytes/unit && free < total/lowPart:
+		return Warning
+	}
+	return OK
 }
 
 // busyTime is how long the CPUs must be saturated before that is reported.
@@ -152,8 +177,8 @@ func day(t, now time.Time) string {
 	}
 }
 
-// JobsReason reports an object's permanently failed jobs. count is their number; title and failure describe the last failed job.
-func JobsReason(object id.Object, count int, since time.Time, title, failure string) Reason {
+// JobsReason reports an object's permanently failed jobs. count is their number.
+func JobsReason(object id.Object, count int, since time.Time) Reason {
 	many, them := "A job", "it"
 	if count > 1 {
 		many, them = fmt.Sprintf("%d jobs", count), "them"
@@ -164,20 +189,21 @@ func JobsReason(object id.Object, count int, since time.Time, title, failure str
 		Object:  object,
 		Since:   since,
 		Weight:  uint64(count),
-		Problem: fmt.Sprintf("%s for %s failed permanently. Last failure: %s: %s", many, object, title, Ended(failure)),
-		Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to discard %s.", object, them),
+		Problem: fmt.Sprintf("%s for %s failed permanently.", many, object),
+		Advice: fmt.Sprintf("Run \"station jobs ls %s\" for details, and then \"station jobs retry %[1]s\", "+
+			"or \"station jobs cancel %[1]s\" to discard %s.", object, them),
 	}
 }
 
 // MessagesReason reports a delivery job whose first message keeps failing or, if gaveUp is set, has failed permanently.
-func MessagesReason(object id.Object, job string, length int, failure string, gaveUp bool) Reason {
+func MessagesReason(object id.Object, job string, length int, gaveUp bool) Reason {
 	r := Reason{
 		Kind:    ReasonMessages,
 		Grade:   Warning,
 		Object:  object,
-		Problem: fmt.Sprintf("The queue %q of %s is stuck, with a length of %d. %s", job, object, length, Ended(failure)),
-		Advice: fmt.Sprintf("Fix the receiver and run \"station jobs retry %s\", or discard the first message with "+
-			"\"station jobs cancel %[1]s '%s'\".", object, job),
+		Problem: fmt.Sprintf("The queue %q of %s is stuck, with a length of %d.", job, object, length),
+		Advice: fmt.Sprintf("Run \"station jobs ls %s\" for details. Fix the receiver and run \"station jobs retry %[1]s\", "+
+			"or discard the first message with \"station jobs cancel %[1]s '%s'\".", object, job),
 	}
 	if gaveUp {
 		r.Grade = Critical
@@ -187,13 +213,13 @@ func MessagesReason(object id.Object, job string, length int, failure string, ga
 
 // LateReasons reports a problem if a due job, or its first message, has waited for more than a minute. For an instance, the problem is
 // that of its script.
-func LateReasons(object id.Object, job string, waited time.Duration) []Reason {
+func LateReasons(object id.Object, waited time.Duration) []Reason {
 	if waited <= time.Minute {
 		return nil
 	}
 	return []Reason{{
 		Kind: ReasonLate, Grade: Warning, Object: object.Script(), Since: time.Now().Add(-waited), Weight: uint64(waited.Seconds()),
-		Problem: fmt.Sprintf("The job %q of %s is %s behind.", job, object, Duration(waited)),
+		Problem: fmt.Sprintf("Jobs or messages of %s are %s behind.", object, Duration(waited)),
 		Advice:  fmt.Sprintf("Run \"station jobs ls %s\" to see what is waiting.", object),
 	}}
 }
@@ -210,15 +236,15 @@ func PausedJobsReason(object id.Object) Reason {
 // longMigration is how long a migration can run before it is reported as a health problem.
 const longMigration = 10 * time.Second
 
-// MigrationReasons reports an object whose migration has been running or failing since the given time. failure is empty if the
-// migration is running.
-func MigrationReasons(object id.Object, name string, since time.Time, failure string) []Reason {
+// MigrationReasons reports an object whose migration has been running or failing since the given time.
+func MigrationReasons(object id.Object, name string, since time.Time, failed bool) []Reason {
 	r := Reason{Kind: ReasonMigration, Grade: Warning, Object: object, Since: since}
 	switch {
-	case failure != "":
+	case failed:
 		r.Grade = Critical
-		r.Problem = fmt.Sprintf("Calls to %s are rejected because a migration failed: %s", object, Ended(failure))
-		r.Advice = "Fix the script or the data. The migration will then resume where it stopped."
+		r.Problem = fmt.Sprintf("Calls to %s are rejected because a migration failed.", object)
+		r.Advice = fmt.Sprintf("Run \"station status %s\" for details, and fix the script or the data. "+
+			"The migration will then resume where it stopped.", object)
 	case time.Since(since) < longMigration:
 		return nil
 	default:

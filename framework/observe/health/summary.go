@@ -18,9 +18,12 @@ var phrases = []struct {
 }{
 	{ReasonPlugin, "a plugin on %s is unhealthy", "plugins on %d stations are unhealthy"},
 	{ReasonLoss, "data of %s was lost", "data of %d objects was lost"},
+	{ReasonCrashes, "a process on %s keeps crashing", "processes on %d stations keep crashing"},
 	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
+	{ReasonInodes, "the disk on %s is running out of inodes", "the disks on %d stations are running out of inodes"},
 	{ReasonStation, "the station %s is not responding", "%d stations are not responding"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
+	{ReasonSecrets, "the secrets on %s differ from another station's", "the secrets on %d stations differ"},
 	{ReasonTLS, "the certificate for %s needs attention", "the certificates for %d host names need attention"},
 	{ReasonDeploy, "a deployment is unfinished on %s", "a deployment is unfinished on %d stations"},
 	{ReasonRestore, "the restore of %s is unfinished", "the restores of %d objects are unfinished"},
@@ -75,7 +78,8 @@ func Summarize(reasons []Reason) Summary {
 		return Summary{Grade: OK, Sentence: "No problems found.", Notes: notes}
 	}
 	listed := min(len(reasons), maxReasons)
-	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed, Notes: notes}
+	others := len(reasons) - listed
+	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: others, Notes: notes}
 }
 
 // Subject returns the object or host name that a reason refers to. If there is none, it returns the reason's station.

@@ -61,6 +61,18 @@ func TestNotes(t *testing.T) {
 	}
 }
 
+// TestInodeReasons checks the thresholds for inodes, and that a file system without a limit is never reported.
+func TestInodeReasons(t *testing.T) {
+	for _, c := range []struct {
+		free, total uint64
+		want        Grade
+	}{{0, 0, OK}, {100, 1000, OK}, {99, 1000, Warning}, {49, 1000, Critical}, {2 << 20, 1 << 30, OK}, {1 << 20, 1 << 30, Warning}} {
+		if s := Summarize(InodeReasons(Disk{FreeInodes: c.free, TotalInodes: c.total})); s.Grade != c.want {
+			t.Errorf("%d of %d inodes are free: %s, want %s", c.free, c.total, s.Grade, c.want)
+		}
+	}
+}
+
 // TestDiskReasons checks that a disk counts as almost full only if both its free fraction and its free bytes are low.
 func TestDiskReasons(t *testing.T) {
 	for _, c := range []struct {
@@ -156,5 +168,15 @@ func TestDuration(t *testing.T) {
 		if got := Duration(d); got != want {
 			t.Errorf("Duration(%v) = %q, want %q", d, got, want)
 		}
+	}
+}
+
+func TestLateReasons(t *testing.T) {
+	if all := LateReasons("cart:ada", time.Minute); len(all) > 0 {
+		t.Errorf("after a minute: %+v", all)
+	}
+	s := Summarize(LateReasons("cart:ada", 90*time.Second))
+	if s.Grade != Warning || s.Sentence != "Jobs or messages of cart are late." || !strings.Contains(s.Reasons[0].Advice, "ls cart:ada") {
+		t.Errorf("after 90 seconds: %+v", s)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -143,9 +144,10 @@ func (s *shopRun) verifyInvariants() {
 			s.t.Errorf("the shop disagrees with its client about %+v", w)
 		}
 	}
-	stationtest.Eventually(s.t, "health has no critical problem", func() error {
+	stationtest.Eventually(s.t, "health has no critical problem except the crashes", func() error {
 		var health apitypes.HealthSummary
-		if err := s.get(s.Members[0].URL+"/health/summary", &health); err != nil || health.State == "critical" {
+		unexpected := func(p apitypes.Problem) bool { return p.State == "critical" && p.Kind != "crashes" }
+		if err := s.get(s.Members[0].URL+"/health/summary", &health); err != nil || slices.ContainsFunc(health.Problems, unexpected) {
 			return errors.Join(err, fmt.Errorf("%+v", health.Problems))
 		}
 		return nil

@@ -98,6 +98,7 @@ func TestStartDuringOutage(t *testing.T) {
 
 	m.start("ledger.lua", ledgerScript)
 	m.await("GET", "/health", 200, "cannot connect to PostgreSQL")
+	m.await("GET", "/health/status", 503, "no_lease")
 	stationtest.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "cannot connect to PostgreSQL") })
 	m.wantOutput(false, "cannot connect to PostgreSQL", "health")
 	server.Start(t)

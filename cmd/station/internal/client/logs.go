@@ -85,6 +85,7 @@ func (c *call) logs(path string, out *entries) error {
 		if err != nil {
 			return err
 		}
+		out.printNote(p.response)
 		newest = append(newest, p.rows...)
 		if order == "asc" {
 			slices.Reverse(newest)
@@ -103,6 +104,7 @@ type entries struct {
 	columns []string  // the built-in fields; all others were logged by the script
 	rows    *cli.Rows // nil unless the format is TSV
 	seen    *seen     // suppresses duplicates; nil to print all entries
+	noted   bool      // printNote has run
 	cli.Paint
 }
 
@@ -118,6 +120,15 @@ func newEntries(c *call, all bool) *entries {
 }
 
 var levelColors = map[string]string{"DEBUG": cli.Gray, "WARNING": cli.Yellow, "ERROR": cli.Red, "CRITICAL": cli.Red}
+
+// printNote says once what the search omits. A follower receives the new entries of all instances, so it gets no note.
+func (p *entries) printNote(response []byte) {
+	var page struct{ Note string }
+	if !p.noted && !p.is("follow") && json.Unmarshal(response, &page) == nil {
+		p.warn(page.Note)
+	}
+	p.noted = true
+}
 
 // printAll prints a newest-first list of entries in chronological order.
 func (p *entries) printAll(list []json.RawMessage) error {

@@ -46,6 +46,7 @@ function Stream({ object }) {
     </div>
     <div class="scroll" ref=${box} tabindex="0" role="region" aria-label="Entries" onScroll=${() => tail.add()}>
       ${tail && html`<${Rows} key=${view} tail=${tail} object=${object} reload=${() => setRound(round + 1)} />`}
+      ${tail?.note.value && html`<p class="pad"><small>${tail.note.value}</small></p>`}
     </div>
   </div>`;
 }

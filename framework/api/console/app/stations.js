@@ -46,7 +46,10 @@ const shardCount = 1024;
 // ---- status ----
 const problemLabels = {
   plugin: 'plugin unhealthy',
+  crashes: 'keeps crashing',
   disk: 'disk almost full',
+  inodes: 'few inodes left',
+  secrets: 'secrets differ',
   cluster: 'cluster problem',
   backup: 'backup problem',
   replication: 'lagging',

@@ -26,6 +26,7 @@ export class Tail {
   held = signal([]); // entries held back
   overflowed = signal(false); // too many held entries, so a reload is needed
   older = signal(false); // whether older entries exist
+  note = signal(''); // what the search omits
   error = signal(null);
 
   #cursor; // for older entries; null if list was trimmed
@@ -72,8 +73,10 @@ export class Tail {
     }
   }
 
-  #fetch(fields) {
-    return apiFetch(this.path + query({ ...this.filter, limit: page, ...fields }), { signal: this.#end.signal });
+  async #fetch(fields) {
+    const response = await apiFetch(this.path + query({ ...this.filter, limit: page, ...fields }), { signal: this.#end.signal });
+    this.note.value = response.note;
+    return response;
   }
 
   #before(cursor) {

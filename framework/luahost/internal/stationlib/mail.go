@@ -102,7 +102,8 @@ func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
 	}
 	if s.Settings.Outgoing.MailFrom != "" { // a test may run without any mail settings
 		if _, err := email.Sender(s.Settings.Outgoing, m.From); err != nil {
-			return s.reportUnsent(err)
+			s.Object.EmailRefused("the sender is not in mail_senders") // err quotes the address, which may be a visitor's
+			return err
 		}
 	}
 	return s.reportUnsent(s.countRecipients(L, len(m.Recipients())))
