@@ -70,6 +70,26 @@ func (l *losses) count(of owner) int {
 	return len(l.byOwner[of])
 }
 
+// missingCommits takes the place of a file name in the record of commits that the journal has lost.
+const missingCommits = "journal"
+
+// includeState reports whether a generation may have lost keys. The caller holds l.mu.
+func (l *losses) includeState(of owner) bool {
+	for file := range l.byOwner[of] {
+		if file == missingCommits || strings.HasPrefix(file, stateKind.folder()+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// lostState reports whether the generation in a view may have lost keys.
+func (s *Store) lostState(v *view) bool {
+	s.losses.mu.Lock()
+	defer s.losses.mu.Unlock()
+	return s.losses.includeState(owner{v.Object, v.generation()})
+}
+
 // keepAccepted drops the accepted losses of all files except those that are still unreadable.
 func (l *losses) keepAccepted(of owner, unreadable map[string]bool) {
 	l.mu.Lock()
@@ -204,7 +224,7 @@ func (s *Store) Losses(context.Context) (list []storage.Loss, err error) {
 		if more := len(all) - maxNamed; more > 0 {
 			all = append(all[:maxNamed], fmt.Sprintf("losses.tsv in the data folder lists %d more", more))
 		}
-		list = append(list, storage.Loss{Object: of.object, Since: since, What: strings.Join(all, "; ")})
+		list = append(list, storage.Loss{Object: of.object, Since: since, What: strings.Join(all, "; "), State: s.losses.includeState(of)})
 	}
 	return list, nil
 }

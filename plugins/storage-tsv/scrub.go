@@ -152,9 +152,11 @@ func (s *Store) scrubUnsynced(o *object) error {
 func (s *Store) shrink(o *object, at slot, size int64) error {
 	s.rowsMu.Lock()
 	defer s.rowsMu.Unlock()
-	if r := o.row; r.generation() == o.held && r.sizes[at] > size {
+	r := o.row
+	unlisted := at > 0 && at <= slot(recent) && r.sizes[at-1] == 0 && o.sizes[at-1] > 0 // a merge's new file would look like a leftover
+	if r.generation() == o.held && (r.sizes[at] > size || unlisted) {
 		copy(r.sizes[:recent], o.sizes[:]) // a merge has synced these files, which may hold the table's lines now
-		r.sizes[at] = size
+		r.sizes[at] = min(o.row.sizes[at], size)
 		if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &r), 0)); err != nil {
 			return err
 		}

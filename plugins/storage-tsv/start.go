@@ -42,6 +42,7 @@ func (s *Store) readJournal() error {
 		return err
 	}
 	r.entries = nil
+	s.markUnchecked()
 	if r.Damaged {
 		if err := s.quarantineUploads(); err != nil {
 			return err
@@ -53,7 +54,7 @@ func (s *Store) readJournal() error {
 	}
 	// The rows just read may exist only in the page cache. Make them durable now, because a checkpoint assumes that
 	// they are on disk when it removes journal segments, and so does a merge when it removes a table.
-	if r.Segments == 0 {
+	if r.Segments == 0 && !s.rowsRebuilt {
 		return vfs.SyncFile(s.fs, objectsFile)
 	}
 	return s.rewriteRows(nil)
@@ -108,7 +109,7 @@ func (r *replay) Apply(c *storage.Commit, life uint64) error {
 	if c.Sequence != g.tip.Sequence+1 {
 		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", g.tip.Sequence+1, "to", c.Sequence-1)
 		s.objects.setTip(o, g.tip) // noteLoss ignores unknown objects
-		s.noteLoss(owner{o.id, of}, "journal", lostLines,
+		s.noteLoss(owner{o.id, of}, missingCommits, lostLines,
 			fmt.Sprintf("commits %d to %d are missing from the journal", g.tip.Sequence+1, c.Sequence-1))
 	}
 	g.apply(c, s.station, 0)

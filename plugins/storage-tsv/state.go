@@ -31,14 +31,19 @@ func (s *Store) Load(ctx context.Context, name id.Object) (out storage.Object, e
 }
 
 // LoadStream implements storage.StreamLoader. It merges the state files with the pending commits without holding a lock on the object. It
-// starts over if a file turns out to be unsorted.
+// starts over if a file turns out to be unsorted or damaged.
 func (s *Store) LoadStream(_ context.Context, name id.Object, begin func(storage.Object) error, add func(storage.StateChange) error) error {
 	_, err := reading(s, "storage.Load", name, nil, func(o *object) (struct{}, error) {
 		return struct{}{}, s.readState(o, func(v *stateView) error {
-			if err := begin(storage.Object{ObjectInfo: v.ObjectInfo, Boot: s.boot, Entries: v.own}); err != nil {
-				return err
+			for {
+				lost := s.lostState(&v.view)
+				if err := begin(storage.Object{ObjectInfo: v.ObjectInfo, Boot: s.boot, Entries: v.own, LostState: lost}); err != nil {
+					return err
+				}
+				if err := s.eachKept(v, add); err != nil || lost || !s.lostState(&v.view) {
+					return err
+				}
 			}
-			return s.eachKept(v, add)
 		})
 	})
 	return err

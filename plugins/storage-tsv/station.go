@@ -194,16 +194,16 @@ func (s *Store) rebuildRows(lost bool) error {
 			return err
 		}
 		for _, name := range s.objects.list() {
-			s.expectTables(s.objects.get(name))
+			s.expectTables(s.objects.get(name), allSlots)
 		}
 	}
-	s.rows = uint64(s.objects.len())
+	s.rows, s.rowsRebuilt = uint64(s.objects.len()), true
 	return s.rewriteRows(nil)
 }
 
-// expectTables makes a rebuilt row require the tables that the object has now. Their synced size is unknown, so it promises a byte.
-func (s *Store) expectTables(o *object) {
-	for at := range allSlots {
+// expectTables makes a rebuilt row require the object's existing tables below a slot. Their synced size is unknown, so it promises a byte.
+func (s *Store) expectTables(o *object, below slot) {
+	for at := range below {
 		if there, _ := s.exists(o.slotTable(at).name); there { // a table that cannot be opened fails its readers
 			o.sizes[at] = max(o.sizes[at], 1)
 		}

@@ -73,7 +73,8 @@ type Store struct {
 	high    atomic.Uint64 // highest stamp time seen, as an hlc.Time
 	rows    uint64        // minimum number of objects in objects.tsv; guarded by rowsMu
 
-	objects directory
+	objects     directory
+	rowsRebuilt bool // objects.tsv was damaged or missing at startup
 
 	fsync        fsyncMode
 	logRetention time.Duration // 0 keeps entries forever
@@ -202,6 +203,10 @@ func (s *Store) makeFolders() error {
 	err := s.fs.Mkdir("journal")
 	for k := range allKinds {
 		err = errors.Join(err, s.fs.Mkdir(k.folder()))
+	}
+	if errors.Is(err, vfs.ErrLink) {
+		return errs.Wrap(errs.Invalid, "storage.Configure", err, "The data folder %s has a symbolic link in place of a folder, "+
+			"which the station cannot follow. Mount the other disk there instead, or move the whole data folder.", s.dir)
 	}
 	return err
 }

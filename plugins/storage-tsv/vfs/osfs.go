@@ -55,6 +55,9 @@ func (f *osFS) Mkdir(name string) error {
 	if err := f.root.Mkdir(name, 0o700); !errors.Is(err, fs.ErrExist) {
 		return err
 	}
+	if _, err := f.root.Stat(name); err != nil { // the name exists, so only its target can be out of reach
+		return errors.Join(ErrLink, err)
+	}
 	return nil
 }
 

@@ -193,6 +193,9 @@ func IsFull(err error) bool {
 	return !unsynced && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT))
 }
 
+// ErrLink is returned by Mkdir if the name is a symbolic link that does not lead to a place inside the FS.
+var ErrLink = errors.New("unusable symbolic link")
+
 // Describe explains the cause of a failed file operation in terms that an operator can act on.
 func Describe(err error) string {
 	switch {
