@@ -113,3 +113,16 @@ func TestOldFolder(t *testing.T) {
 		t.Errorf("Load = %v, want a refusal", err)
 	}
 }
+
+func TestFolderOfAnotherUser(t *testing.T) {
+	if os.Geteuid() == 0 {
+		t.Skip("root can read any folder")
+	}
+	data := filepath.Join(t.TempDir(), "data")
+	if err := os.Mkdir(data, 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Load(filepath.Join(data, FolderName)); err == nil || !strings.Contains(err.Error(), "owner") {
+		t.Errorf("Load = %v, want advice about the owner", err)
+	}
+}
