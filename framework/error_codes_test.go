@@ -98,6 +98,7 @@ var publicCodes = map[string]map[string]string{
 		"no_such_backup":     "The destination has no scheduled backup with that ID.",
 		"no_room":            "The disk lacks room for a restore, so nothing was changed. Free the amount that the message names.",
 		"restore_stopped":    "A restore failed after it had started to change objects. Fix the cause, and run the restore again.",
+		"state_lost":         "The object has lost state, and refuses writes until it is restored or the loss is accepted.",
 		"module_unavailable": "The version ran with a module text that this station does not have, so it cannot be rolled back to.",
 		"import_in_progress": "Another request is importing an object with this ID.",
 		"import_too_large":   "The archive's contents exceed a per-object limit. Raise the setting that the message names.",

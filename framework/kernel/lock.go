@@ -24,7 +24,7 @@ func (tx *transaction) LockForWrite() error {
 		return storageDown() // fail now, while the client can still safely retry
 	}
 	tx.locked = true
-	return nil
+	return Tx{tx}.CheckIntact()
 }
 
 // beginWrite waits until the call runs in the mailbox and no other call holds the write lock. It returns

@@ -358,6 +358,7 @@ func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration,
 			r.Kernel.Jobs.Wake(w.object)
 		}
 		return 0, true
+	case errs.From(err).Code == model.StateLost: // counts as a failure, so that repairs do not wait for the migration
 	case retryable.Run(err): // after an unknown outcome, the marker shows whether the batch was stored
 		r.Log.Debug("migration postponed", "object", w.object, "migration", name, "error", err)
 		return outagePause, false

@@ -70,7 +70,7 @@ func recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result o
 		before.Failed = 0
 	}
 	note := noteOf(&before, after, result.err(), requestID)
-	if note.Message == "" || result == (outcome{}) {
+	if note.Message == "" || result == (outcome{}) || result.Postponed {
 		return nil
 	}
 	return tx.Log(note.Level, note.Message, note.Fields)
@@ -157,6 +157,9 @@ func afterBatch(j jobs.Job, result outcome) *jobs.Job {
 	switch {
 	case result.Error == "":
 		j.Reschedule(now)
+	case result.Postponed:
+		j.Error = result.Error
+		j.Reschedule(now.Add(deliveryTime))
 	case result.permanent:
 		j = j.GiveUp(now, result.Error)
 	default:
