@@ -32,6 +32,15 @@ func (s site) run(lines string) string {
 	return out
 }
 
+// eventually repeats commands until they succeed.
+func (s site) eventually(lines string) {
+	s.T.Helper()
+	stationtest.Until(s.T, lines, func() bool {
+		_, err := stationtest.RunCommands(s.T, s.Station, s.dir, lines)
+		return err == nil
+	})
+}
+
 func (s site) hasLoss() bool {
 	return bytes.Contains(s.Fetch(http.MethodGet, "/health/summary", nil, http.StatusOK), []byte(criticalLoss))
 }
@@ -157,20 +166,29 @@ func TestLossOnAnotherStation(t *testing.T) {
 	c := stationtest.NewCluster(t, 2)
 	c.CreateCounterAt(t, c.Members[1], "counter")
 	s := site{&stationtest.Station{Process: c.Members[0].Process, T: t}, t.TempDir()}
-	eventually := func(lines string) {
-		t.Helper()
-		stationtest.Until(t, lines, func() bool {
-			_, err := stationtest.RunCommands(t, s.Station, s.dir, lines)
-			return err == nil
-		})
-	}
-	eventually("echo upload | station files put counter - a.txt")
+	s.eventually("echo upload | station files put counter - a.txt")
 	c.AwaitEqual(t, "counter")
-	eventually("rm " + filepath.Join(c.Members[1].Dir, "data/files/counter/a.txt"))
-	eventually(`station backup create new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
+	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/files/counter/a.txt"))
+	s.eventually(`station backup create new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
 	stationtest.Until(t, "health reports the loss", s.hasLoss)
-	eventually("station accept-loss counter --yes; station backup create new.tar --force")
+	s.eventually("station accept-loss counter --yes; station backup create new.tar --force")
 	if s.hasLoss() {
 		t.Error("the loss is still reported")
 	}
+}
+
+// TestLostStateAtTheHome checks that a home that has lost state refuses writes, and that an intact replica can take over.
+func TestLostStateAtTheHome(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 2)
+	c.CreateCounterAt(t, c.Members[1], "counter")
+	s := site{&stationtest.Station{Process: c.Members[0].Process, T: t}, t.TempDir()}
+	s.eventually("station run counter POST")
+	c.AwaitEqual(t, "counter")
+	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/state/counter/state.tsv"))
+	s.eventually(`station backup create new.tar --force 2>&1 | grep "lost on station2"`)
+	stationtest.Until(t, "health reports the loss", s.hasLoss)
+	s.eventually(`station run counter POST 2>&1 | grep "has lost data"`)
+	s.eventually("station cluster move counter station1")
+	s.eventually("station run counter POST")
 }
