@@ -19,7 +19,8 @@ func (s *Store) markUnchecked() {
 		if o.queued { // the journal explains the tables that the flusher appends to
 			o.unchecked = slot(recent)
 		}
-		if s.rowsRebuilt { // the object's row may be an outdated one
+		newFolder := o.queued && max(o.sizes[base], o.sizes[middle], o.sizes[recent]) == 0 // which may not be durable yet
+		if s.rowsRebuilt && !newFolder {                                                   // the object's row may be an outdated one
 			s.expectTables(o, o.unchecked)
 		}
 	}

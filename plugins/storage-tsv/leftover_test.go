@@ -175,3 +175,15 @@ func TestLinkedFolderIsRefused(t *testing.T) {
 		t.Fatalf("got %v, want an error about the link", err)
 	}
 }
+
+// TestMergeInNewFolder cuts the power after a merge in a folder that no checkpoint has made durable yet.
+func TestMergeInNewFolder(t *testing.T) {
+	l := newLossy(t, t, func(*memFS) {})
+	l.add(t, l.Store, l.newCommit(t, l.Store, "d", 1))
+	l.must(l.round(true))
+	l.levels = levelSizes{recent: 1, middle: 1 << 20}
+	l.add(t, l.Store, l.newCommit(t, l.Store, "d", 2, "k"))
+	l.must(l.round(false))
+	l.powerCut()
+	l.wantLostState("d", false)
+}
