@@ -172,10 +172,10 @@ func resume(t *testing.T, dir, url string) (*database, error) {
 func TestServerThatIsBehind(t *testing.T) {
 	t.Parallel()
 	for name, rollback := range map[string]string{
-		"the last write":      `UPDATE station.ended SET writes = writes - 1`,
-		"the term":            `DELETE FROM station.ended`,
-		"another holder":      `UPDATE station.ended SET holder = 'other'`,
-		"a schema from 0.1.0": `DROP TABLE station.ended, station.loss`,
+		"the last write":      `UPDATE station.term SET writes = writes - 1`,
+		"the term":            `DELETE FROM station.term WHERE holder <> 'unaware'`,
+		"another holder":      `UPDATE station.term SET holder = 'other' WHERE holder <> 'unaware'`,
+		"a schema from 0.1.0": `DROP TABLE station.term, station.loss`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, url := t.TempDir(), pgtest.Database(t)
@@ -213,6 +213,53 @@ func TestOtherDatabaseIsNotMarked(t *testing.T) {
 	_, err = resume(t, dir, other)
 	must(t, err)
 	must(t, put(owner, "a", "1"))
+}
+
+// TestLeaseRevokedByOlderRelease checks that a rolling upgrade causes no loss, although version 0.1.0 does not record the end of a term.
+func TestLeaseRevokedByOlderRelease(t *testing.T) {
+	t.Parallel()
+	dir, url := t.TempDir(), pgtest.Database(t)
+	db, err := resume(t, dir, url)
+	must(t, err)
+	must(t, put(db, "a", "1"))
+	pgtest.Exec(t, url, `DELETE FROM station.lease; DELETE FROM station.fence`)
+	_, err = resume(t, dir, url)
+	must(t, err)
+}
+
+// TestLastAcceptedLossCounts restores one copy twice. The second confirmation also covers a station that gave only the first.
+func TestLastAcceptedLossCounts(t *testing.T) {
+	t.Parallel()
+	dirs, url := []string{t.TempDir(), t.TempDir()}, pgtest.Database(t)
+	for _, dir := range dirs {
+		_, err := resume(t, dir, url)
+		must(t, err)
+	}
+	for _, dir := range dirs {
+		pgtest.Exec(t, url, `TRUNCATE station.term, station.loss`)
+		db, err := resume(t, dir, url)
+		wantError(t, err, errs.Unavailable, "earlier state")
+		_, err = db.AcceptLosses(t.Context(), "")
+		must(t, err)
+		_, err = resume(t, dir, url)
+		must(t, err)
+	}
+	_, err := resume(t, dirs[0], url)
+	must(t, err)
+}
+
+func TestEmptyServerIsSkipped(t *testing.T) {
+	t.Parallel()
+	current := pgtest.New(t, "fsync = off")
+	dir, url := t.TempDir(), current.Database(t)
+	empty := current.Copy(t, 0)
+	empty.Start(t)
+	_, err := resume(t, dir, url)
+	must(t, err)
+	db, err := resume(t, dir, strings.Replace(url, current.Address(), empty.Address()+","+current.Address(), 1))
+	must(t, err)
+	must(t, put(db, "a", "1"))
+	wantStored(t, url, "a", "1")
 }
 
 func TestLossIsAcceptedForOneServer(t *testing.T) {

@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -24,7 +26,7 @@ import (
 type progress struct {
 	fencingToken
 	database   string // storage.Roster.Database
-	generation uint64 // how many losses had been accepted when the term began
+	generation uint64 // identifies the last loss that had been accepted when the term began
 }
 
 // The file has a fixed layout and is overwritten in place, so it needs no free space and stays readable while it changes.
@@ -47,8 +49,8 @@ func readProgress(dir string) (*progress, error) {
 	return p, nil
 }
 
-// startProgress durably records the start of a term.
-func (d *database) startProgress(p *progress) (err error) {
+// syncProgress records p durably.
+func (d *database) syncProgress(p *progress) (err error) {
 	if d.progressFile == nil {
 		err = os.MkdirAll(d.dir, 0o700)
 		if err == nil {
@@ -75,7 +77,7 @@ func (d *database) saveProgress(p *progress) error {
 	return err
 }
 
-// lossStatements holds the SQL for the table loss, which has a row for each generation. A server with an open row is marked as behind.
+// lossStatements holds the SQL for the table loss. A server with a row that is not accepted is marked as behind.
 type lossStatements struct {
 	create []string
 
@@ -83,29 +85,30 @@ type lossStatements struct {
 }
 
 func newLossStatements(table func(string) string) lossStatements {
-	loss, ended := table("loss"), table("ended")
+	loss, term := table("loss"), table("term")
 	generation := `(SELECT coalesce(max(generation), 0) FROM ` + loss + ` WHERE accepted)`
+	unmarked := `NOT EXISTS (SELECT FROM ` + loss + ` WHERE NOT accepted)`
 	return lossStatements{
 		create: []string{
-			`CREATE TABLE IF NOT EXISTS ` + ended + ` (epoch bigint NOT NULL, holder text NOT NULL, writes bigint NOT NULL)`,
-			`CREATE TABLE IF NOT EXISTS ` + loss + ` (generation bigint PRIMARY KEY,
-				found timestamptz NOT NULL DEFAULT now(), accepted bool NOT NULL DEFAULT false)`,
+			`CREATE TABLE IF NOT EXISTS ` + term + ` (epoch bigint NOT NULL, holder text NOT NULL, writes bigint)`,
+			`CREATE TABLE IF NOT EXISTS ` + loss + ` (generation bigint NOT NULL, accepted bool NOT NULL DEFAULT false)`,
 		},
 		generation: generation,
-		unmarked:   `NOT EXISTS (SELECT FROM ` + loss + ` WHERE NOT accepted)`,
+		unmarked:   unmarked,
 		identify:   `SELECT id, to_regclass($1) IS NULL FROM ` + table("roster"),
-		mark: `INSERT INTO ` + loss + ` SELECT $1::bigint + 1 WHERE $1 > ` + generation + ` OR $1 = ` + generation + `
-			AND NOT EXISTS (SELECT FROM (TABLE ` + table("fence") + ` UNION ALL TABLE ` + ended + `) AS terms
-				WHERE epoch = $2 AND holder = $3 AND writes >= $4)
-			ON CONFLICT DO NOTHING`,
-		read:   `SELECT found FROM ` + loss + ` WHERE NOT accepted ORDER BY found LIMIT 1`,
+		// A term has no count if a station of version 0.1.0 has ended it. The time orders the generations of different copies.
+		mark: `INSERT INTO ` + loss + ` SELECT greatest($1::bigint + 1, (extract(epoch FROM now()) * 1e6)::bigint)
+			WHERE ` + unmarked + ` AND ($1 > ` + generation + ` OR $1 = ` + generation + ` AND NOT EXISTS (
+				SELECT FROM ` + term + ` t LEFT JOIN ` + table("fence") + ` f USING (epoch, holder)
+				WHERE epoch = $2 AND holder = $3 AND coalesce(f.writes, t.writes, $4) >= $4))`,
+		read:   `SELECT generation FROM ` + loss + ` WHERE NOT accepted ORDER BY generation LIMIT 1`,
 		accept: `UPDATE ` + loss + ` SET accepted = true WHERE NOT accepted`,
 	}
 }
 
 // behindError rejects a connection to a server that is marked as behind.
 type behindError struct {
-	found string // when it was marked, which tells the servers apart
+	mark string // tells the servers apart
 }
 
 func (behindError) Error() string {
@@ -119,24 +122,32 @@ func (d *database) checkServer(ctx context.Context, c *pgconn.PgConn) error {
 		return err
 	}
 	result := c.ExecParams(ctx, d.lossSQL.identify, texts(d.table("loss")), nil, nil, nil).Read()
-	if sqlState(result.Err) == undefinedTable || result.Err == nil && len(result.Rows) == 0 {
-		return nil // the database is empty
-	}
-	if result.Err != nil {
+	if result.Err != nil && sqlState(result.Err) != undefinedTable {
 		return result.Err
 	}
-	database, isOld := string(result.Rows[0][0]), string(result.Rows[0][1]) == "t"
+	p, isEmpty := d.progress.Load(), len(result.Rows) == 0
+	if p.database != "" && (isEmpty || string(result.Rows[0][0]) != p.database) {
+		// This returns a pgconn.NotPreferredError for any primary, so pgx uses the server only if no other has the station's database.
+		return pgconn.ValidateConnectTargetSessionAttrsPreferStandby(ctx, c)
+	}
+	if isEmpty {
+		return nil
+	}
+	return d.checkProgress(ctx, c, p, string(result.Rows[0][1]) == "t")
+}
+
+// checkProgress completes checkServer. isOld means that version 0.1.0 wrote the schema.
+func (d *database) checkProgress(ctx context.Context, c *pgconn.PgConn, p *progress, isOld bool) error {
 	var batch pgconn.Batch // one transaction
 	queue := func(sql string, args ...string) { batch.ExecParams(sql, texts(args...), nil, nil, nil) }
 	queue(`SELECT set_config('synchronous_commit', 'local', true)`) // a former primary has no replica to wait for
-	// The schema of version 0.1.0 lacks these tables.
 	if isOld {
 		queue(lockName, d.table("loss"))
 		for _, statement := range d.lossSQL.create {
 			queue(statement)
 		}
 	}
-	if p := d.progress.Load(); p.database == database {
+	if p.database != "" {
 		number := func(n uint64) string { return strconv.FormatUint(n, 10) }
 		queue(d.lossSQL.mark, number(p.generation), number(p.epoch), p.holder, number(p.writes))
 	}
@@ -149,6 +160,35 @@ func (d *database) checkServer(ctx context.Context, c *pgconn.PgConn) error {
 		return behindError{string(rows[0][0])}
 	}
 	return nil
+}
+
+// recheck runs checkServer on the connection for leases, because a dump may have been restored since that was opened.
+func (d *database) recheck(ctx context.Context) error {
+	err := d.leases.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return d.checkServer(ctx, c.Conn().PgConn()) })
+	if is[behindError](err) {
+		d.eachPool((*pgxpool.Pool).Reset)
+	} else if err == nil || is[*pgconn.NotPreferredError](err) { // the caller checks the database's ID
+		return nil
+	}
+	return unavailable(err)
+}
+
+// probeInterval is how often a station with several hosts in its URL checks the hosts ahead of its own.
+const probeInterval = 5 * time.Second
+
+// probe connects at intervals until ctx ends. That marks a former primary soon after it returns, even if the station's own connections
+// stay open.
+func (d *database) probe(ctx context.Context, config *pgconn.Config) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(probeInterval):
+		}
+		if c, err := pgconn.ConnectConfig(ctx, config); err == nil { // the station's own connections report any failure
+			_ = c.Close(ctx)
+		}
+	}
 }
 
 func texts(args ...string) (all [][]byte) {

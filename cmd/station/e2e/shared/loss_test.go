@@ -85,6 +85,9 @@ func TestOldPrimaryReturns(t *testing.T) {
 	a.await("GET", "/health/summary", http.StatusOK, "Commits do not wait for a replica")
 	primary.Start(t)
 	pgtest.Exec(t, database, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()") // so that it could serve
+	stationtest.Until(t, "the old primary is marked", func() bool {
+		return pgtest.Query[bool](t, database, "SELECT EXISTS (TABLE station.loss)")
+	})
 
 	// Every connection is opened again, which makes each station choose a server.
 	pgtest.Exec(t, replica.URL("postgres"), "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'station'")
