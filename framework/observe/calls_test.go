@@ -43,3 +43,13 @@ func TestTokenInFirstSegment(t *testing.T) {
 		}
 	}
 }
+
+// TestCatchAllHidesMistypedLinks checks that a route for every path does not reveal the token in a link that misses its own route.
+func TestCatchAllHidesMistypedLinks(t *testing.T) {
+	b := newFixture(t, "a.lua", `route("GET /{path...}", "app") route("GET /reset/{token}", "form") route("GET /docs/{path...}", "page")`)
+	for path, want := range map[string]string{"/reset/sesame/": "/reset/…", "/docs/a/b": "/docs/a/b", "/about": "/about"} {
+		if got := b.Views.RedactedPath(t.Context(), "a", "GET", path); got != want {
+			t.Errorf("%s is shown as %s, want %s", path, got, want)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"mime"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -35,6 +36,10 @@ func redactCall(names redact.Names, table *routes.Table, c *recorder.EndedCall) 
 	}
 }
 
+// catchAll matches a pattern that covers every path. Such a route also receives mistyped links and those of other versions, so it says
+// nothing about which parts of a path are secret.
+var catchAll = regexp.MustCompile(`(^| )/(\{\w+\.\.\.\})?$`)
+
 // redactPath masks an escaped path within an object. The table is nil if the script fails to load.
 func redactPath(names redact.Names, table *routes.Table, method, path string) string {
 	if table == nil || path == "" || path == "/" {
@@ -42,7 +47,7 @@ func redactPath(names redact.Names, table *routes.Table, method, path string) st
 	}
 	for _, method := range slices.Concat([]string{method}, routes.Methods) { // other methods' routes name parameters too
 		match := table.Match(method, path)
-		if match.Pattern != "" && match.Moved == "" {
+		if match.Pattern != "" && match.Moved == "" && !catchAll.MatchString(match.Pattern) {
 			return names.Path(match.Pattern, path)
 		}
 	}

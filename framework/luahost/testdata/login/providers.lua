@@ -8,6 +8,10 @@ login.provider("id", { issuer = provider.issuer, client_id = "club", secret = "O
 login.provider("open", {
   issuer = provider.issuer, client_id = "club", secret = "OIDC_SECRET", account = function(claims) return claims.email, "guest" end,
 })
+login.provider("verified", {
+  issuer = provider.issuer, client_id = "club", secret = "OIDC_SECRET",
+  account = function(claims) return claims.email_verified == true and claims.email end,
+})
 login.provider("google", {
   issuer = "https://accounts.google.com", client_id = "club", secret = "OIDC_SECRET", account = function() return "ada" end,
   scope = "openid groups",
@@ -16,7 +20,7 @@ route("GET /me", function(_, call) return login.user(call) or "nobody" end)
 route("POST /become", function(request, call) login.enter(call, request.name) end)
 route("POST /token", function(_, call) return login.issue(login.user(call)) end)
 route("POST /password", function(_, call) return select(2, login.set_password(call, login.user(call), "correct horse")) end)
-route("POST /renew", function(_, call) login.enter(call, (login.user(call))) end)
+route("POST /renew", function(_, call) login.enter(call, login.user(call), "not checked") end)
 object.before = function(_, call)
   login.passwords, login.send_emails, login.address = not state.get("no_passwords"), true, "https://club.example"
   login.user(call)
@@ -277,6 +281,25 @@ function test_a_providers_session_gains_no_other_credential()
   assert(finish("ada", (authorize("ada", "POST /login/with/id", "private"))).status == 409)
 end
 
+function test_a_providers_session_gets_no_extra_password_guesses()
+  login.add("ada", "correct horse")
+  connect("ada", "1")
+  local function guess() return send("thief", "POST /login", { form = { name = "ada", password = "wrong" } }).status end
+  for _ = 1, 10 do
+    log_in("thief", "1")
+    assert(guess() == 401)
+  end
+  log_in("thief", "1")
+  assert(guess() == 429)
+end
+
+function test_a_callback_without_a_code_counts_as_a_failure()
+  local query = authorize("phone", "GET /login/with/id", "1")
+  query.code = nil
+  for _ = 1, 10 do assert(finish("phone", query).status == 401) end
+  assert(finish("phone", query).status == 429)
+end
+
 function test_an_outage_does_not_count_against_the_visitor()
   connect("ada", "1")
   provider.is_down = true
@@ -293,6 +316,12 @@ function test_logs_why_an_identity_was_refused()
   local call = { object = "providers", host = "club.example", cookies = cookies }
   assert(select(2, pcall(route "GET /login/with/open/done", query, call)).status == 403)
   assert(logged:find("account returned no name") and logged:find("email_verified (string)", 1, true), logged)
+end
+
+function test_the_token_does_not_verify_the_profiles_address()
+  provider.discovery.userinfo_endpoint, provider.userinfo = provider.issuer .. "/userinfo", { sub = "1", email = "ada@example.com" }
+  local query = authorize("new", "GET /login/with/verified", "1", { email_verified = true })
+  assert(send("new", "GET /login/with/verified/done", { query = query }).status == 403)
 end
 
 function test_accepts_es256()
