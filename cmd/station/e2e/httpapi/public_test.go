@@ -138,7 +138,7 @@ func documentedOperations(t *testing.T, s *stationtest.Station) []operationReque
 	}
 	var found []operationRequest
 	for _, path := range slices.Sorted(maps.Keys(document.Paths)) {
-		if strings.HasPrefix(path, "/objects/") || path == "/health" || path == "/health/ready" {
+		if strings.HasPrefix(path, "/objects/") || path == "/health" || path == "/health/ready" || path == "/health/status" {
 			continue // visitors may use these
 		}
 		for _, method := range slices.Sorted(maps.Keys(document.Paths[path])) {
