@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -261,7 +262,7 @@ func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix s
 	}
 	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) (err error) {
 		rows.Rows, _, err = index.Snapshot(prefix)
-		return err
+		return cmp.Or(err, index.CheckIntact())
 	})
 	return rows, err
 }

@@ -108,7 +108,7 @@ func (t *task) failed(err error) bool {
 	switch {
 	case err == nil:
 		return t.result.Status >= http.StatusInternalServerError
-	case errors.Is(err, migration.ErrPending): // planned downtime, which health reports separately
+	case errors.Is(err, migration.ErrPending), errs.From(err).Code == model.StateLost: // health reports the cause instead
 		return false
 	case t.call.Job != nil:
 		return !t.call.Job.StaysScheduled(err)

@@ -361,6 +361,9 @@ func (s *Store) flushObject(o *object, v view) error {
 	}
 	s.flusher.touched[o] = struct{}{}
 	if !v.onDisk {
+		if err := s.dropOrphans(o); err != nil {
+			return err
+		}
 		o.mu.Lock()
 		older := o.pending[:v.all-len(v.pending)]
 		o.mu.Unlock()

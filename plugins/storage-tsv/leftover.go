@@ -46,6 +46,30 @@ func (s *Store) dropLeftovers(o *object) error {
 	return nil
 }
 
+// dropOrphans quarantines the folders that a new object finds tables in, before its first flush. The tables belong to no object, so neither
+// does the loss. The caller holds o.files.
+func (s *Store) dropOrphans(o *object) error {
+	for at := slot(0); at < allSlots && o.held == (generation{}); at++ {
+		name := o.slotTable(at).name
+		if there, _ := s.exists(name); !there { // the flush deals with a table that cannot be opened
+			continue
+		}
+		if err := s.recordLoss(owner{}, name, name+" belonged to no object, and was moved to damaged/"); err != nil {
+			return err
+		}
+		if at != indexSlot { // the folder of the files may hold the new object's uploads
+			name = path.Dir(name)
+		}
+		if err := s.quarantine(o, name, &mark{}, errors.New("objects.tsv does not list the object")); err != nil {
+			return err
+		}
+		if err := s.fs.SyncDir(path.Dir(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // dropIfLeftover checks a table that its object's row does not list. The table stays if an operator wrote it or if it makes no difference.
 func (s *Store) dropIfLeftover(t table) error {
 	matters, byHand := false, false

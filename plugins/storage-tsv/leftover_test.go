@@ -111,6 +111,30 @@ func TestLeftoversOfDeletedObject(t *testing.T) {
 	}
 }
 
+// TestNewObjectInheritsNothing creates an object whose ID has tables that the object list does not know.
+func TestNewObjectInheritsNothing(t *testing.T) {
+	l := newLossy(t, t, func(*memFS) {})
+	l.must(l.round(true))
+	left := map[string][]byte{}
+	for name, data := range contentsOf(l.m) {
+		left[strings.Replace(name, "/a/", "/new/", 1)] = data
+	}
+	l.damageAndRestart(leaving(t, left))
+	l.add(t, l.Store, storage.Commit{Object: "new", Incarnation: 1, Sequence: 1, Stamp: hlc.Stamp{Time: 1 << 40, Station: testStation}})
+	for range 2 {
+		o, err := l.Load(t.Context(), "new")
+		l.must(err)
+		files, err := l.Files(t.Context(), storage.FilesQuery{Object: "new", Limit: 10})
+		l.must(err)
+		if len(o.State)+len(files) > 0 || o.LostState {
+			t.Fatalf("the new object has %d keys and %d files; LostState = %v", len(o.State), len(files), o.LostState)
+		}
+		l.must(l.round(true))
+		l.powerCut()
+	}
+	l.want("state/new/base.tsv belonged to no object")
+}
+
 // TestHarmlessLeftovers puts back the files that a merge has just removed, as a power failure can.
 func TestHarmlessLeftovers(t *testing.T) {
 	l := newLossy(t, t, func(*memFS) {})
