@@ -40,7 +40,7 @@ func TestPausedHome(t *testing.T) {
 			}
 		})
 	}
-	order(other) // gives the late requests time to arrive
+	order(other) // lets the late requests arrive
 	thaw()
 	late.Wait()
 }

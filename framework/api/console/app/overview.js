@@ -15,7 +15,8 @@ const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 function where({ kind, object_id, advice }) {
   if (!object_id || ['restore', 'conflicts'].includes(kind) || object_id.startsWith('station.internal.')) return pageOf.stations;
   if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
-  const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', paused_jobs: 'jobs', late: 'jobs', email: 'log' };
+  if (['jobs', 'paused_jobs', 'late', 'messages'].includes(kind)) return pageOf.object(object_id, 'jobs');
+  const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', email: 'log' };
   return pageOf.object(object_id, parts[kind] || 'code');
 }
 
