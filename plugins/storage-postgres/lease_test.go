@@ -208,6 +208,7 @@ func TestOtherDatabaseIsNotMarked(t *testing.T) {
 	t.Parallel()
 	dir, other := t.TempDir(), pgtest.Database(t)
 	owner := join(t, other, "owner")
+	pgtest.Exec(t, other, `DROP TABLE station.term, station.loss`) // as in version 0.1.0
 	_, err := resume(t, dir, pgtest.Database(t))
 	must(t, err)
 	_, err = resume(t, dir, other)
