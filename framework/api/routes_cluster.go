@@ -87,6 +87,7 @@ var clusterOperations = []operation{
 		summary: "Resolve a conflict by applying its changes",
 		action:  "conflict.apply",
 		needs:   admin,
+		params:  params{{"force", asTrue}},
 		body:    noBody,
 		serve:   returns(clusterHandler.applyConflict),
 	},

@@ -117,7 +117,7 @@ function DELETE() for _, key in ipairs(state.keys()) do state.delete(key) end en
 	}
 }
 
-// TestHistoryKeepsTombstones checks that deleting history rows does not cause the object to drop the tombstones that a merge needs.
+// TestHistoryKeepsTombstones checks that deleting history rows does not cause the object to drop the tombstones that a conflict needs.
 func TestHistoryKeepsTombstones(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.SetRetention(5, 0)

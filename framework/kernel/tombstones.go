@@ -12,8 +12,8 @@ const (
 	// maxTombstones is how many tombstones an object can keep, on top of an allowance of one per key.
 	maxTombstones = 1000
 	// historyTombstones is the factor by which the separate tombstone allowance for history keys exceeds maxTombstones. History needs a
-	// larger allowance because a full history constantly creates tombstones. Merges depend on tombstones, so dropping them too often would
-	// turn merges into conflicts.
+	// larger allowance because a full history constantly creates tombstones. Dropping tombstones too often would leave
+	// deletions out of conflicts.
 	historyTombstones = 10
 	// tombstoneTime is the minimum time that a cluster keeps tombstones. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16

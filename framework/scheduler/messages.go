@@ -55,7 +55,7 @@ func recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result o
 		keys = append(keys, applied[i].Key())
 	}
 	empty := tx.RemoveMessages(j.Delivery.Queue, keys)
-	if _, found := jobs.Lookup(tx.Get, j.Key(), j.RunKey()); !found { // a merge or an import has replaced the job
+	if _, found := jobs.Lookup(tx.Get, j.Key(), j.RunKey()); !found { // an import has replaced the job
 		return nil
 	}
 	tx.DeleteJob(j.Key())
@@ -200,7 +200,6 @@ func (a *Admin) DiscardMessages(ctx context.Context, order JobOrder, all bool) (
 // discard discards up to limit messages from the start of a queue, in one commit. Delivery continues with the next message.
 func (q Queue) discard(ctx context.Context, order JobOrder, limit int) (discarded, left int, err error) {
 	err = q.Kernel.Update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {
-		removeReplaced(tx)
 		j, err := findJob(tx.Jobs(), order)
 		if err != nil {
 			return err

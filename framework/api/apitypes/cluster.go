@@ -70,6 +70,7 @@ type JoinToken struct {
 // RemoveRequest removes a station from the cluster permanently.
 type RemoveRequest struct {
 	StationID id.Station `json:"station_id"`
+	Force     bool       `json:"force,omitzero"` // remove the station even if it holds conflicts
 }
 
 // DrainRequest moves all objects away from a station.
@@ -104,15 +105,16 @@ type Moved struct {
 // ConflictList holds the cluster's unresolved conflicts.
 type ConflictList struct {
 	OK
-	Conflicts []Conflict `json:"conflicts"`
-	Count     int        `json:"count"`
+	Conflicts       []Conflict   `json:"conflicts"`
+	Count           int          `json:"count"`
+	MissingStations []id.Station `json:"missing_stations,omitzero"` // stations that did not respond, whose conflicts are missing
 }
 
-// Conflict identifies changes that could not be merged, because the object's home had changed the same keys or files.
+// Conflict identifies changes that a station's replica had and the object's home lacks.
 type Conflict struct {
 	ConflictID  string     `json:"conflict_id"`
 	ObjectID    id.Object  `json:"object_id"`
-	FromStation id.Station `json:"from_station"` // the station that made the changes
+	FromStation id.Station `json:"from_station"` // the station that had the changes, and stores the conflict
 }
 
 // ConflictDetails is a Conflict with its changes.
@@ -124,8 +126,8 @@ type ConflictDetails struct {
 	Files        []File   `json:"files"`
 	DeletedFiles []string `json:"deleted_files"`
 
-	DeletesInstance bool `json:"deletes_instance,omitzero"` // applying the conflict deletes the instance
-	SendsMessages   int  `json:"sends_messages,omitzero"`   // the number of messages that applying the conflict sends
+	DeletesInstance bool `json:"deletes_instance,omitzero"` // the changes include the deletion of the instance
+	SendsMessages   int  `json:"sends_messages,omitzero"`   // the number of undelivered messages among the changes
 }
 
 // ConflictResolved confirms that a conflict was applied or discarded.

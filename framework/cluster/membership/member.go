@@ -120,7 +120,17 @@ func (m *Member) Token() (string, error) {
 }
 
 // Remove implements Cluster.
-func (m *Member) Remove(ctx context.Context, station id.Station) error {
+func (m *Member) Remove(ctx context.Context, station id.Station, force bool) error {
+	if !force && slices.Contains(m.Node.Active(), station) {
+		conflicts, err := m.Replicator.ConflictsAt(ctx, station)
+		if err != nil {
+			return err
+		}
+		if len(conflicts) > 0 {
+			return errs.New(errs.Conflict, "station_has_conflicts", "Station %q holds conflicts, which would be lost. "+
+				"Run \"station cluster conflicts ls\" and apply or discard them, or remove the station with --force.", station)
+		}
+	}
 	return m.Node.Remove(ctx, station)
 }
 
@@ -138,7 +148,7 @@ func (m *Member) Recover() error {
 }
 
 // Conflicts implements Cluster.
-func (m *Member) Conflicts(ctx context.Context) []replication.Conflict {
+func (m *Member) Conflicts(ctx context.Context) ([]replication.Conflict, []id.Station) {
 	return m.Replicator.Conflicts(ctx)
 }
 
@@ -150,8 +160,8 @@ func (m *Member) Conflict(ctx context.Context, name string) (replication.Conflic
 }
 
 // ApplyConflict implements Cluster.
-func (m *Member) ApplyConflict(ctx context.Context, name string) (replication.Conflict, error) {
-	return m.Replicator.ApplyConflict(ctx, name)
+func (m *Member) ApplyConflict(ctx context.Context, name string, force bool) (replication.Conflict, error) {
+	return m.Replicator.ApplyConflict(ctx, name, force)
 }
 
 // DiscardConflict implements Cluster.

@@ -60,18 +60,18 @@ type Cluster interface {
 	Bootstrap(ctx context.Context, listen, advertise string) error
 	// Token returns the secret that other stations use to join.
 	Token() (string, error)
-	// Remove permanently removes another station.
-	Remove(ctx context.Context, station id.Station) error
+	// Remove permanently removes another station. Unless force is set, it refuses a reachable station that holds conflicts.
+	Remove(ctx context.Context, station id.Station, force bool) error
 	// Recover restarts this station as the only voter, after the other voters were lost.
 	Recover() error
 
-	// Conflicts returns the unresolved conflicts on all reachable stations, sorted by ID.
-	Conflicts(ctx context.Context) []replication.Conflict
+	// Conflicts returns the unresolved conflicts, sorted by ID, and the stations that did not list theirs.
+	Conflicts(ctx context.Context) (all []replication.Conflict, missing []id.Station)
 	// Conflict returns a conflict's changes, excluding keys reserved by the station. Errors: errs.NotFound; errs.Corrupt.
 	Conflict(ctx context.Context, name string) (replication.ConflictChanges, error)
-	// ApplyConflict writes a conflict's changes over the current data and marks the conflict as resolved. Errors: errs.NotFound;
-	// errs.Corrupt.
-	ApplyConflict(ctx context.Context, name string) (replication.Conflict, error)
+	// ApplyConflict writes a conflict's changes to its object and discards the conflict. Only with force does it overwrite the home's own
+	// changes. Errors: errs.NotFound; errs.Corrupt; errs.Conflict.
+	ApplyConflict(ctx context.Context, name string, force bool) (replication.Conflict, error)
 	// DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
 	DiscardConflict(ctx context.Context, name string) (replication.Conflict, error)
 

@@ -100,13 +100,15 @@ func (s *Standalone) Drain(context.Context, id.Station, bool) error { return err
 func (s *Standalone) Token() (string, error) { return "", errNoCluster() }
 
 // Remove always fails, because the station is not in a cluster.
-func (s *Standalone) Remove(context.Context, id.Station) error { return errNoCluster() }
+func (s *Standalone) Remove(context.Context, id.Station, bool) error { return errNoCluster() }
 
 // Recover always fails, because the station is not in a cluster.
 func (s *Standalone) Recover() error { return errNoCluster() }
 
 // Conflicts returns nil.
-func (s *Standalone) Conflicts(context.Context) []replication.Conflict { return nil }
+func (s *Standalone) Conflicts(context.Context) ([]replication.Conflict, []id.Station) {
+	return nil, nil
+}
 
 // Conflict returns errs.NotFound, because a standalone station has no conflicts.
 func (s *Standalone) Conflict(_ context.Context, name string) (replication.ConflictChanges, error) {
@@ -114,7 +116,7 @@ func (s *Standalone) Conflict(_ context.Context, name string) (replication.Confl
 }
 
 // ApplyConflict returns errs.NotFound, because a standalone station has no conflicts.
-func (s *Standalone) ApplyConflict(_ context.Context, name string) (replication.Conflict, error) {
+func (s *Standalone) ApplyConflict(_ context.Context, name string, _ bool) (replication.Conflict, error) {
 	return replication.Conflict{}, replication.NoSuchConflict(name)
 }
 

@@ -26,7 +26,7 @@ func TestRequestBeforeScan(t *testing.T) {
 	s1.cutOff(true) // s1 dies
 	fresh := replication.New(replication.Options{
 		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
-		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler),
+		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler), Policy: s2.Policy,
 	})
 	requested := make(chan struct{}, 1)
 	n.mu.Lock()

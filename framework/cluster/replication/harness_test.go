@@ -22,6 +22,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -161,6 +162,7 @@ func (n *network) join(name id.Station) *station {
 	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
 		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
+		Policy: func(id.Object) (*instance.Policy, error) { return nil, nil },
 	})
 	s.handlers = s.Handlers()
 	n.mu.Lock()

@@ -2,8 +2,6 @@ package jobs
 
 import (
 	"iter"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -48,21 +46,6 @@ func (t Table) KeysByName() map[string][]string {
 		}
 	}
 	return named
-}
-
-// Replaced returns the keys of jobs for which the table has a newer job with the same name. Scheduling a job removes its
-// predecessor, but merging the changes of two stations can leave two jobs with the same name. get returns the value of a key.
-func (t Table) Replaced(get func(key string) ([]byte, bool)) (replaced []string) {
-	idOf := func(key string) string {
-		value, _ := get(key)
-		j, _ := Parse(key, value)
-		return j.ID // a UUIDv7, which sorts by when the job was scheduled
-	}
-	for _, keys := range t.KeysByName() {
-		slices.SortStableFunc(keys, func(a, b string) int { return strings.Compare(idOf(b), idOf(a)) })
-		replaced = append(replaced, keys[1:]...)
-	}
-	return replaced
 }
 
 // Plan returns the changes that make the table's schedules match the declared ones. An existing schedule keeps its due time,

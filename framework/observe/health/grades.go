@@ -88,6 +88,6 @@ const (
 	ReasonHistory   ReasonKind = "history"     // less than a day of an object's changes fits into its history
 	ReasonAudit     ReasonKind = "audit"       // the audit trail cannot be stored
 	ReasonReplicas  ReasonKind = "replication" // a station's replicas are behind
-	ReasonConflicts ReasonKind = "conflicts"   // changes could not be merged
+	ReasonConflicts ReasonKind = "conflicts"   // a station holds changes that an object's home lacks
 	ReasonCPU       ReasonKind = "cpu"         // a station's CPUs are saturated
 )

@@ -13,7 +13,7 @@ import (
 )
 
 // feature is a part of the workload. Each history uses a random subset of the features (swarm testing). If all features were enabled at
-// once, both sides of a partition would always change the same key, and no branch would ever be merged.
+// once, a history would rarely use one of them often enough to reach its edge cases.
 type feature struct {
 	changes    []change
 	operations []string // see world.operate

@@ -18,8 +18,8 @@ import (
 //go:embed testdata/object.lua
 var script string
 
-// change describes what one simulated call does. The script writes the call's number to the listed keys and files and to the log, publishes
-// an event, and schedules a job.
+// change describes what one simulated call does. The script writes the call's number to the listed keys and files and to the log, tries to
+// book a seat, publishes an event, and schedules a job.
 type change struct {
 	Call   int      `json:"call"`
 	Set    []string `json:"set,omitempty"`
@@ -32,8 +32,9 @@ type change struct {
 
 // The script and the checker treat these keys specially.
 const (
-	secretKey  = "secret" // the only key that is erased
-	itemPrefix = "item "  // keys that the migrations convert
+	secretKey     = "secret"   // the only key that is erased
+	itemPrefix    = "item "    // keys that the migrations convert
+	bookingPrefix = "booking " // followed by a seat, " by " and a call
 )
 
 // modelCall converts c to a model.Call for the kernel. The call's request ID tells the checker what the commit is meant to do.

@@ -79,7 +79,7 @@ func TestConsoleLostStation(t *testing.T) {
 	c.AwaitServing(t, lost, shop, shop, shop)
 	least := c.Request(http.MethodPost, lost, "/objects/shop", "").Count
 	heal()
-	o.waitForText("Two stations changed the same values")
+	o.waitForText("never reached the object's home")
 	its := conflictCount(c, t, seen)
 	if its < least { // the count can be higher if a call delayed by the partition ran later
 		t.Errorf("got count %d in the conflict, want at least %d", its, least)
@@ -88,8 +88,10 @@ func TestConsoleLostStation(t *testing.T) {
 	o.waitForText(fmt.Sprintf("count\n%d", its))
 	o.checkAccessibility()
 	o.press("Apply")
-	o.waitForText("Apply these changes?")
+	o.waitForText("can break the script's rules")
 	o.press("Apply")
+	o.waitForText(`has changed the key "count"`)
+	o.press("Overwrite")
 	o.waitForText("Changes applied to shop.")
 	state := c.Request(http.MethodGet, seen, "/api/objects/shop/state?key=count", "")
 	if !strings.Contains(state.Body, fmt.Sprintf(`"count":%d}`, its)) {

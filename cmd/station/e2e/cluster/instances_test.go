@@ -156,7 +156,11 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 	c.Members[1].Kill() // so that the rooms open again while the old home responds
 	c.Start(t, old)
 	c.Start(t, c.Members[1])
-	c.await("/objects/room:bob.lobby", `"count":1`)
-	c.await("/health/summary", "object room:ada.private has a conflict")
+	for _, object := range []string{"salon:bob", "room:bob.lobby", "room:ada.private"} {
+		c.await("/api/cluster/conflicts", `"object_id":"`+object+`"`)
+	}
+	c.AwaitAllVoting(t)
+	c.fails("station cluster conflicts apply --all --force --yes", `"room:ada.private" belonged to another tenant`, "Applied 2 conflicts.")
+	c.want("GET", "/objects/room:bob.lobby", "", `"count":1,"note":"post 1"`)
 	c.want("GET", "/objects/room:ada.private", "", `"count":0`)
 }

@@ -79,7 +79,10 @@ func TestMigrationInAPartition(t *testing.T) {
 	if err := json.Unmarshal([]byte(listed.Body), &list); err != nil {
 		t.Fatal(err)
 	}
-	runStation(c, t, &stationtest.Station{Process: other.Process, T: t}, "cluster conflicts apply --yes "+list.Conflicts[0].ConflictID)
+	a := c.Request(http.MethodPost, other, "/api/cluster/conflicts/"+list.Conflicts[0].ConflictID+"/apply?force=true", "")
+	if !strings.Contains(a.Body, "conflict_not_applicable") {
+		t.Errorf("applying a conflict that includes a migration: %d %s", a.Status, a.Body)
+	}
 	checkRows()
 }
 

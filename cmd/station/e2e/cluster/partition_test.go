@@ -60,13 +60,16 @@ func partitionLeader(t *testing.T, c *stationtest.Cluster) {
 		t.Fatal(err)
 	}
 	for _, a := range slices.Concat(all[2].counted, all[3].counted) {
-		if one, two := has.keys["a"+a.call], has.keys["b"+a.call]; !one || !two {
-			t.Errorf("call %s: keys present: %t, %t; want both", a.call, one, two)
+		want := !strings.Contains(a.body, isolated.ID)
+		if one, two := has.keys["a"+a.call], has.keys["b"+a.call]; one != want || two != want {
+			t.Errorf("call %s: keys present: %t, %t; want %t", a.call, one, two, want)
 		}
 	}
 	out := runStation(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "cluster conflicts ls -o tsv")
-	if !strings.Contains(out, "\t"+same+"\t"+isolated.ID+"\n") || strings.Contains(out, apart) {
-		t.Errorf("station cluster conflicts ls: %s", out)
+	for _, object := range []string{same, apart} {
+		if !strings.Contains(out, "\t"+object+"\t"+isolated.ID+"\n") {
+			t.Errorf("station cluster conflicts ls: %s", out)
+		}
 	}
 }
 

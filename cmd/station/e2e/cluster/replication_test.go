@@ -3,10 +3,15 @@
 package cluster_test
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,8 +24,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// ledger records each call in three places: a key, the log and a counter. If two stations run the object at once, their counter updates
-// conflict, but their log entries are always merged.
+// ledger records each call in three places: a key, the log and a counter.
 const ledger = `function POST(request, call)
   state.set(request.call, true)
   log.info("called", { call = request.call })
@@ -177,7 +181,23 @@ func replicationMetrics(c *stationtest.Cluster, t *testing.T, m *stationtest.Mem
 	return lag, waiting
 }
 
-// awaitLogged waits until the log contains every successful call.
+// addConflicts adds the calls in the object's conflicts to has.
+func (k *callers) addConflicts(has *contents) error {
+	for _, m := range k.members.Members {
+		files, _ := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "conflicts", k.object+".*.tar")) // the pattern is valid
+		for _, file := range files {
+			kept := &contents{map[string]bool{}, map[string]bool{}}
+			content, err := os.ReadFile(file)
+			if err = cmp.Or(err, archive.Read(bytes.NewReader(content), kept)); err != nil {
+				return err
+			}
+			maps.Copy(has.calls, kept.calls)
+		}
+	}
+	return nil
+}
+
+// awaitLogged waits until every successful call is in the log or in a conflict.
 func (k *callers) awaitLogged(t *testing.T) {
 	t.Helper()
 	var err error
@@ -190,6 +210,9 @@ func (k *callers) awaitLogged(t *testing.T) {
 	stationtest.Until(t, "the log has all calls", func() bool {
 		var has *contents
 		has, err = readContents(k.members, k.members.Members[0], k.object)
+		if err == nil {
+			err = k.addConflicts(has)
+		}
 		missing = 0
 		for _, a := range k.counted {
 			missing += stationtest.BoolToInt(!has.calls[a.call])

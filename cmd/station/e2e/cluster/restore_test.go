@@ -100,20 +100,9 @@ func restoreOldHome(t *testing.T, c *stationtest.Cluster) {
 		c.Start(t, m)
 	}
 	c.AwaitAllVoting(t)
-	var out string
 	stationtest.Until(t, "the lost changes become a conflict", func() bool {
-		out = runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "cluster conflicts ls -o tsv")
+		out := runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "cluster conflicts ls -o tsv")
 		return strings.Contains(out, "\t"+object+"\t")
 	})
 	c.AwaitEqual(t, object)
-	for _, m := range c.Members {
-		stationtest.Until(t, m.ID+" stores the conflict", func() bool {
-			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "conflicts", object+".*.tar"))
-			return err == nil && len(files) > 0
-		})
-	}
-	log := runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "logs "+object)
-	if !strings.Contains(log, "divergent changes were stored as a conflict") {
-		t.Errorf("the object's log does not mention %s: %s", out, log)
-	}
 }

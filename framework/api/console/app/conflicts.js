@@ -1,4 +1,4 @@
-// Lists replication conflicts: changes that could not be merged after a network partition.
+// Lists replication conflicts: changes that a station kept after a failover or a network partition.
 import { html, useState } from '../lib/preact.js';
 import { apiFetch, send } from './api.js';
 import { pageOf } from './route.js';
@@ -13,21 +13,22 @@ const urlOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.co
 export function Conflicts({ all }) {
   // New conflicts can appear when a station reconnects and catches up.
   const syncState = all.map(s => [s.station_id, s.is_active, s.is_syncing, s.lag_seconds > 1]).join();
-  const [changes, error, reload] = useLoad(
-    () => apiFetch('/api/cluster/conflicts').then(response => response.conflicts),
-    [syncState],
-  );
+  const [list, error, reload] = useLoad(() => apiFetch('/api/cluster/conflicts'), [syncState]);
   if (error) return html`<${Failure} error=${error} reload=${reload} />`;
-  if (!changes?.length) return null;
+  const missing =
+    list?.missing_stations &&
+    html`<p class="quiet">Conflicts may be missing. These stations did not respond: ${list.missing_stations.join(', ')}.</p>`;
+  if (!list?.count) return missing;
   return html`<section>
     <h2>Conflicts</h2>
-    <p class="quiet">Two stations changed the same values while they were disconnected.
-      Each object kept the values from its home station.</p>
+    <p class="quiet">These changes never reached the object's home, which continued without them.
+      Each conflict is stored only on its station.</p>
+    ${missing}
     <table class="list">
       <thead>
         <tr><th>Object</th><th class="wide">Station</th><th><span class="hidden">Actions</span></th></tr>
       </thead>
-      <tbody>${changes.map(c => html`<${Change} key=${c.conflict_id} c=${c} done=${reload} />`)}</tbody>
+      <tbody>${list.conflicts.map(c => html`<${Change} key=${c.conflict_id} c=${c} done=${reload} />`)}</tbody>
     </table>
   </section>`;
 }
@@ -36,17 +37,27 @@ function Change({ c, done }) {
   const [open, setOpen] = useState(false);
   const run = async (action, text) => {
     try {
-      await action();
-      toast(text);
+      if (await action()) toast(text);
     } catch (error) {
       toast(error.message, { isError: true });
     }
     done();
   };
+  // write resolves to false if the operator keeps the home's values.
+  const write = () =>
+    send(urlOf(c) + '/apply', 'POST').catch(async error => {
+      if (error.code !== 'conflict_outdated') throw error;
+      return (
+        (await confirmAction('Overwrite these changes?', error.message, 'Overwrite')) &&
+        send(urlOf(c) + '/apply?force=true', 'POST')
+      );
+    });
   const apply = async () => {
-    const text = `This overwrites current values in ${c.object_id}, and carries out any deletion or messages in the conflict.`;
+    const text =
+      `This writes the keys and files to ${c.object_id} without running its script. ` +
+      "It can break the script's rules, such as one booking per seat.";
     if (await confirmAction('Apply these changes?', text, 'Apply')) {
-      run(() => send(urlOf(c) + '/apply', 'POST'), `Changes applied to ${c.object_id}.`);
+      run(write, `Changes applied to ${c.object_id}.`);
     }
   };
   const remove = async () => {
@@ -76,7 +87,7 @@ function Content({ c }) {
   const rows = [
     ...Object.entries(change.state).map(([name, value]) => [key(name), JSON.stringify(value, null, 2)]),
     ...(change.deletes_instance ? [[[c.object_id, 'state'], 'permanently deleted']] : []),
-    ...(change.sends_messages ? [[['messages', 'jobs'], `${number(change.sends_messages)} to send`]] : []),
+    ...(change.sends_messages ? [[['messages', 'jobs'], `${number(change.sends_messages)} not delivered`]] : []),
     ...change.deleted_keys.map(name => [key(name), 'deleted']),
     ...change.files.map(({ name, size }) => [file(name), `file, ${bytes(size)}`]),
     ...change.deleted_files.map(name => [file(name), 'deleted']),

@@ -126,7 +126,7 @@ function Actions({ s }) {
     const text = isShared(s)
       ? `This removes ${station_id} from the list. No data is lost, and the station joins again if you start it.`
       : `Do this only if ${station_id} is permanently gone. The other stations will take over its objects and disconnect from it. ` +
-        'Any changes that it has not replicated will be lost. It can rejoin only as a new station, with an empty data folder.';
+        'Its conflicts and unreplicated changes will be lost. It can rejoin only as a new station, with an empty data folder.';
     if (await confirmAction(`Remove ${station_id} from the cluster?`, text, 'Remove')) clusterAction('remove', { station_id });
   };
   return html`

@@ -1,5 +1,5 @@
 -- The script of the simulated object. script_test.go describes the requests, and sets `object.migrations` for each release.
-object.history = { except = { "write " } }
+object.history = { except = { "write ", "booking " } }
 
 -- converter returns a migration that appends its name to each item, one item per batch.
 local function converter(name)
@@ -46,6 +46,14 @@ local function value_of(key, change)
   return tostring(change.call)
 end
 
+-- book books the seat that is on sale, unless it is taken. Each booking has its own key, so only this check prevents a second one.
+local function book(number)
+  local seat = string.format("booking %d by ", math.floor(time.now() / 10))
+  if state.count{ prefix = seat } == 0 then
+    state.set(seat .. number, true)
+  end
+end
+
 function GET()
   return events.subscribe("calls", { after = view() })
 end
@@ -54,6 +62,7 @@ function POST(_, call)
   local change, before = call.json, view()
   check_sessions()
   state.set("write " .. change.call, change.call)
+  book(change.call)
   if change.erase then
     state.erase("secret")
   end

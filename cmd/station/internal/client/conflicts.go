@@ -1,0 +1,116 @@
+package client
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/spf13/pflag"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/token"
+)
+
+const conflictsPath = "/api/cluster/conflicts"
+
+var conflictCommands = []command{
+	{"ls", "output", func(c *call) error {
+		listed, _, err := c.conflicts()
+		if err != nil {
+			return err
+		}
+		return c.printList(listed, "id=conflict_id object=object_id from=from_station")
+	}},
+	{"show", "", func(c *call) error { return c.show(conflictsPath + "/" + url.PathEscape(c.arg(0))) }},
+	{"apply", "all force yes", func(c *call) error {
+		c.warn("applying writes keys and files without running the script, so it can break the script's rules, such as one booking per seat")
+		suffix := "/apply"
+		if c.is("force") {
+			suffix += "?force=true"
+		}
+		return c.resolveConflicts("Apply", "Applied", http.MethodPost, suffix)
+	}},
+	{"discard", "all yes", func(c *call) error {
+		return c.resolveConflicts("Permanently discard", "Discarded", http.MethodDelete, "")
+	}},
+}
+
+func conflictFlags() *pflag.FlagSet {
+	f := flags()
+	f.Lookup("all").Usage = "select all conflicts"
+	f.Lookup("force").Usage = "also overwrite keys and files that the object's home has changed"
+	return f
+}
+
+// conflicts returns the station's response and the conflicts in it. It warns if the list may be incomplete.
+func (c *call) conflicts() (page, []apitypes.Conflict, error) {
+	listed, err := c.allPages(conflictsPath, "conflicts")
+	if err != nil {
+		return listed, nil, err
+	}
+	var all apitypes.ConflictList
+	if err := json.Unmarshal(listed.response, &all); err != nil {
+		return listed, nil, c.noStation("%w", err)
+	}
+	for _, station := range all.MissingStations {
+		c.warn(fmt.Sprintf("the station %q is not responding, so its conflicts are not included", station))
+	}
+	return listed, all.Conflicts, nil
+}
+
+// selectConflicts returns the conflicts that the argument or --all selects. Those of mounted instances come last, because another
+// conflict may create their tenant.
+func (c *call) selectConflicts() ([]apitypes.Conflict, error) {
+	if c.is("all") == (c.arg(0) != "") {
+		return nil, cli.Usage("specify either a conflict, a pattern or --all (see %s --help)", c.CommandPath())
+	}
+	_, all, err := c.conflicts()
+	var first, last []apitypes.Conflict
+	for _, conflict := range all {
+		_, mounted := instance.TenantOf(conflict.ObjectID)
+		switch {
+		case conflict.ConflictID != c.arg(0) && !token.Scope(c.arg(0)).Contains(conflict.ObjectID): // an empty scope contains all objects
+		case mounted:
+			last = append(last, conflict)
+		default:
+			first = append(first, conflict)
+		}
+	}
+	if err == nil && len(first)+len(last) == 0 && !c.is("all") {
+		err = cli.Exit(cli.NotFound, fmt.Errorf("no conflict matches %q; it may have been applied or discarded already", c.arg(0)))
+	}
+	return slices.Concat(first, last), err
+}
+
+// resolveConflicts sends a request for each selected conflict, names those that are refused, and prints a summary.
+func (c *call) resolveConflicts(verb, done, method, suffix string) error {
+	selected, err := c.selectConflicts()
+	if err == nil && len(selected) > 0 {
+		err = c.confirm(fmt.Sprintf("%s %s?", verb, cli.Counted(len(selected), "conflict", "conflicts")))
+	}
+	if err != nil {
+		return err
+	}
+	resolved := 0
+	defer func() { fmt.Fprintf(c.OutOrStdout(), "%s %s.\n", done, cli.Counted(resolved, "conflict", "conflicts")) }()
+	for _, conflict := range selected {
+		path := conflictsPath + "/" + url.PathEscape(conflict.ConflictID) + suffix
+		err := c.do(request{method: method, path: path}, new(apitypes.ConflictResolved))
+		switch code := cli.ExitCode(err); {
+		case err == nil:
+			resolved++
+		case code == cli.Unreachable, code == cli.Denied, c.Context().Err() != nil:
+			return err
+		default:
+			fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(conflict.ConflictID, ""), cli.Visible(err.Error(), ""))
+		}
+	}
+	if resolved < len(selected) {
+		return fmt.Errorf("refused %s", cli.Counted(len(selected)-resolved, "conflict", "conflicts"))
+	}
+	return nil
+}
