@@ -3,22 +3,24 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/audit"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// silentPeer is an audit.Cluster whose only peer does not respond.
-type silentPeer struct{ local id.Station }
-
-func (c silentPeer) Stations() []id.Station { return []id.Station{c.local, "silent"} }
-
-func (silentPeer) Request(context.Context, id.Station, string, any, any) error {
-	return errs.New(errs.Unavailable, "", "The station is not responding.")
+// withSilentPeer returns a reader for a cluster whose only peer does not respond.
+func withSilentPeer(r audit.Reader, local id.Station) audit.Reader {
+	peers := rpc.New(local, func(http.ResponseWriter, *http.Request, id.Station) error {
+		return errs.New(errs.Unavailable, "", "The station is not responding.")
+	})
+	return audit.NewReader(r.Local, nil, func() []id.Station { return []id.Station{local, "silent"} }, peers)
 }
 
 // auditEntries returns the entries that match a query, oldest first.

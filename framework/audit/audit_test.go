@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -184,22 +186,22 @@ func TestDamagedEntry(t *testing.T) {
 	}
 }
 
-// cluster connects trails through their peer handlers. A nil trail represents a station that is down.
+// cluster connects trails through their endpoints. A nil trail represents a station that is down.
 type cluster map[id.Station]*Trail
 
 func (c cluster) Stations() []id.Station { return slices.Sorted(maps.Keys(c)) }
 
-func (c cluster) Request(ctx context.Context, to id.Station, path string, request, response any) error {
-	if c[to] == nil {
-		return errors.New("down")
-	}
-	text, _ := json.Marshal(request)
-	result, err := Reader{Local: c[to]}.PeerHandlers()[path](ctx, "", text)
-	if err != nil {
-		return err
-	}
-	text, _ = json.Marshal(result)
-	return json.Unmarshal(text, response)
+// reader returns a station's Reader, and the endpoint that serves its trail.
+func (c cluster) reader(station id.Station) (Reader, *rpc.Endpoint) {
+	peers := rpc.New(station, func(w http.ResponseWriter, r *http.Request, to id.Station) error {
+		if c[to] == nil {
+			return errors.New("down")
+		}
+		_, other := c.reader(to)
+		other.Serve(w, r, station)
+		return nil
+	})
+	return NewReader(c[station], nil, c.Stations, peers), peers
 }
 
 // TestReadCluster checks paging in both directions. It also checks that a client following the trail does not miss entries that arrive out
@@ -209,7 +211,7 @@ func TestReadCluster(t *testing.T) {
 		a, _ := open(t, newTable(), "a")
 		b, _ := open(t, newTable(), "b")
 		c := cluster{"a": a, "b": b}
-		r := Reader{Local: a, Cluster: c}
+		r, _ := c.reader("a")
 		start := time.Now()
 		for i, trail := range []*Trail{a, a, a, b, a, b, b} {
 			trail.Record(edit(strconv.Itoa(i)))
@@ -256,7 +258,7 @@ func TestSharedTrail(t *testing.T) {
 		shared := NewShared(m, nil, log)
 		trail := New(shared, station, log)
 		t.Cleanup(trail.Close)
-		return Reader{Local: trail, Cluster: cluster{}, Shared: shared}
+		return NewReader(trail, shared, cluster{}.Stations, nil)
 	}
 	a, b := start("a"), start("b")
 	a.Local.Record(edit("0"))

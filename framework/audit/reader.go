@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -119,48 +119,39 @@ func (t *Trail) read(q *Query) part {
 	return p
 }
 
-// Cluster is the part of membership.Cluster that a Reader uses.
-type Cluster interface {
-	Stations() []id.Station
-	Request(ctx context.Context, to id.Station, path string, request, response any) error
-}
-
 // Reader reads the trails of all stations.
 type Reader struct {
-	Local   *Trail
-	Cluster Cluster
-	Shared  *Shared // nil unless the storage is shared
+	Local  *Trail
+	Shared *Shared // nil unless the storage is shared
+
+	stations func() []id.Station
+	readPart rpc.Func[id.Station, Query, part]
 }
 
-const (
-	peerPath    = "/audit"        // where a station serves its part of a page
-	peerTimeout = 3 * time.Second // how long a read waits for another station
-)
-
-// PeerHandlers returns the handlers for requests from other stations, keyed by path.
-func (r Reader) PeerHandlers() map[string]fanout.Handler {
-	read := func(_ context.Context, _ id.Station, q Query) (part, error) { return r.Local.read(&q), nil }
-	return map[string]fanout.Handler{peerPath: fanout.Typed(read)}
+// NewReader returns a Reader. The stations function lists all stations, including this one. peers is nil on a standalone station.
+func NewReader(local *Trail, shared *Shared, stations func() []id.Station, peers *rpc.Endpoint) Reader {
+	read := func(_ context.Context, _ id.Station, q Query) (part, error) { return local.read(&q), nil }
+	return Reader{Local: local, Shared: shared, stations: stations, readPart: rpc.Register(peers, "/audit", read)}
 }
+
+// peerTimeout is how long a read waits for another station.
+const peerTimeout = 3 * time.Second
 
 // Read returns a page of entries, merged by time.
 func (r Reader) Read(ctx context.Context, q Query) Page {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	stations := r.Cluster.Stations()
+	stations := r.stations()
 	if r.Shared != nil {
 		r.Local.Flush(ctx)
 		stations = []id.Station{sharedName}
 	}
-	parts := fanout.Gather(stations, func(station id.Station) (p part, ok bool) {
+	parts := rpc.Gather(stations, func(station id.Station) (part, bool) {
 		if r.Shared != nil {
 			p, err := r.Shared.read(ctx, r.Shared.table.Object(), q)
 			return p, err == nil
 		}
-		if station == r.Local.station {
-			return r.Local.read(&q), true
-		}
-		err := r.Cluster.Request(ctx, station, peerPath, q, &p)
+		p, err := r.readPart(ctx, station, q)
 		return p, err == nil
 	})
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/dbbasic/station/framework/internal/athome"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -27,18 +27,18 @@ type SharedTable interface {
 type Shared struct {
 	table  SharedTable
 	log    *slog.Logger
-	append athome.Action[[]*Entry]
-	read   athome.Func[Query, part]
+	append rpc.Action[id.Object, []*Entry]
+	read   rpc.Func[id.Object, Query, part]
 
 	mu    sync.Mutex
 	trail *Trail // nil unless this station is the home and has loaded the entries
 }
 
 // NewShared returns the trail that is stored in table.
-func NewShared(table SharedTable, homes athome.Homes, log *slog.Logger) *Shared {
+func NewShared(table SharedTable, homes *rpc.Endpoint, log *slog.Logger) *Shared {
 	s := &Shared{table: table, log: log}
-	s.append = athome.RegisterAction(homes, "/audit/append", s.appendHere)
-	s.read = athome.RegisterFunc(homes, "/audit/read", s.readHere)
+	s.append = rpc.RegisterAction(homes, "/audit/append", s.appendHere)
+	s.read = rpc.Register(homes, "/audit/read", s.readHere)
 	return s
 }
 

@@ -1,31 +1,24 @@
 package backup
 
 import (
-	"context"
+	"net/http"
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// onePeer is a cluster whose only other station responds with the given counters, one per request.
-type onePeer struct {
-	membership.Cluster
-	counters []uint64
-}
+// onePeer is a cluster with one other station.
+type onePeer struct{ membership.Cluster }
 
-func (*onePeer) ActivePeers() []id.Station { return []id.Station{"peer"} }
-
-func (c *onePeer) Request(_ context.Context, _ id.Station, _ string, _, response any) error {
-	response.(*restoreStatus).Changes, c.counters = c.counters[0], c.counters[1:]
-	return nil
-}
+func (onePeer) ActivePeers() []id.Station { return []id.Station{"peer"} }
 
 func TestRestoreOnAnotherStation(t *testing.T) {
 	for name, c := range map[string]struct {
-		counters []uint64
+		counters []uint64 // the peer's counter at each request
 		fails    bool
 	}{
 		"ends before the backup":   {[]uint64{1, 2, 2}, false},
@@ -33,7 +26,15 @@ func TestRestoreOnAnotherStation(t *testing.T) {
 		"ends during the backup":   {[]uint64{0, 2}, true},
 		"the station restarts":     {[]uint64{2, 0}, false},
 	} {
-		m := New(Options{Station: "here", Staging: &reserved.Table{}, Cluster: &onePeer{counters: c.counters}})
+		there := rpc.New("peer", nil)
+		peer := New(Options{Station: "peer", Staging: &reserved.Table{}, RPC: there})
+		here := rpc.New("here", func(w http.ResponseWriter, r *http.Request, _ id.Station) error {
+			peer.changes.Store(c.counters[0])
+			c.counters = c.counters[1:]
+			there.Serve(w, r, "here")
+			return nil
+		})
+		m := New(Options{Station: "here", Staging: &reserved.Table{}, Cluster: onePeer{}, RPC: here})
 		before, err := m.awaitRestores(t.Context())
 		if err != nil {
 			t.Fatal(err)

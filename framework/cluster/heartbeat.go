@@ -81,8 +81,10 @@ func (o *peer) sendHeartbeat() error {
 	var sentAt, receivedAt time.Time
 	for sent := false; !sent; { // repeat until a heartbeat has carried this station's session and the result of compare
 		ours := o.node.heartbeat(ctx, o)
-		theirs, sentAt = heartbeat{}, o.node.opts.now()
-		if err := o.request(ctx, "/hello", ours, &theirs); err != nil {
+		sentAt = o.node.opts.now()
+		var err error
+		theirs, err = o.node.remote.hello(ctx, o.id, ours)
+		if err != nil {
 			if e := errs.From(err); e.Code == codeKeyInUse {
 				o.node.refuse(e)
 			}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -173,7 +173,7 @@ func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 			level = slog.LevelInfo
 		}
 		n.port.joinLog.Do(func() { n.log.Log(ctx, level, "rejected a join request", "from", conn.RemoteAddr(), "error", err) })
-		got = joinResponse{Refused: fanout.WireError(err)}
+		got = joinResponse{Refused: rpc.WireError(err)}
 		got.Refused.Op = ""
 	}
 	_ = json.NewEncoder(conn).Encode(got) // if this fails, the station retries
@@ -275,8 +275,8 @@ func (n *Node) rejoin(from *peer) {
 }
 
 func (n *Node) renewVoterID(ctx context.Context, from *peer) error {
-	var got joinResponse
-	if err := from.request(ctx, "/join", joinRequest{Format: registry.Format, Address: *n.address.Load()}, &got); err != nil {
+	got, err := n.remote.rejoin(ctx, from.id, joinRequest{Format: registry.Format, Address: *n.address.Load()})
+	if err != nil {
 		return err
 	}
 	if got.Generation > n.me.Generation {

@@ -1,16 +1,17 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -67,6 +68,12 @@ func (o *peer) state() *peerState {
 	defer o.mu.Unlock()
 	now := o.peerState
 	return &now
+}
+
+// Active returns the peers that currently respond, sorted by ID.
+func (n *Node) Active() []id.Station {
+	others := *n.peers.Load()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].state().active() })
 }
 
 // location is the address of a station. When two locations differ, the one with the higher Since wins.
@@ -150,10 +157,20 @@ type link struct {
 	inFlight atomic.Int64 // number of pending requests
 }
 
-func (l *link) forward(w http.ResponseWriter, r *http.Request) error {
+// forward sends a request to the station at the other end. It implements rpc.Transport.
+func (l *link) forward(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	l.inFlight.Add(1)
 	defer l.inFlight.Add(-1)
-	return l.Forward(w, r)
+	switch err := l.Forward(w, r); {
+	case err == nil:
+		return nil
+	case errs.Is(err, errs.Unavailable):
+		e := homeDown("Station %q is not responding. Nothing was changed.", to)
+		e.Op, e.Err = "cluster", err
+		return e
+	default:
+		return rpc.Lost(to, err)
+	}
 }
 
 // disconnect closes the connections.
@@ -244,36 +261,4 @@ func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol s
 		o.heartbeatNow()
 	})
 	return nil
-}
-
-// request sends one request to the peer, without retries. It returns the peer's own errors, errs.Unavailable if the peer definitely
-// did not receive the request, and errs.Unknown if the peer may have received it.
-func (o *peer) request(ctx context.Context, what string, request, response any) error {
-	if l := o.rpcLink.Load(); l != nil {
-		return o.requestOver(ctx, l, what, request, response)
-	}
-	return homeDown("Station %q is not responding.", o.id)
-}
-
-func (o *peer) requestOver(ctx context.Context, l *link, what string, request, response any) error {
-	b, err := encode(request)
-	if err != nil {
-		return err
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, what, bytes.NewReader(b))
-	if err != nil {
-		return err
-	}
-	w := &responseBuffer{header: http.Header{}}
-	if err := recoverAbort(o.id, func() error { return l.forward(w, r) }); err != nil {
-		return o.failed(err)
-	}
-	if w.status != http.StatusOK {
-		e := new(errs.Error)
-		if err := json.Unmarshal(w.body.Bytes(), e); err != nil {
-			return unknown(o.id, err)
-		}
-		return e
-	}
-	return decode(w.body.Bytes(), response)
 }

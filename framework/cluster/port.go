@@ -30,7 +30,7 @@ import (
 // responds with a 404.
 const (
 	protoForward      = "station/4" // forwarded client requests
-	protoRPC          = "cluster/7" // requests between stations
+	protoRPC          = "cluster/8" // requests between stations
 	protoStream       = "stream/1"  // large bodies for either kind of request
 	protoJoin         = "join/4"    // a single request from a station that is not a member yet
 	protoIncompatible = "build/1"   // the fallback for builds with no other protocol in common; carries no data

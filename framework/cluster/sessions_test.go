@@ -264,7 +264,7 @@ func TestOnlyVoterLosesLog(t *testing.T) {
 	older.lossWindow = time.Hour // on a busy machine, the stations may take longer than peerTimeout to find each other
 	older.start()
 	older.until("the loss is detected", older.lostState.Load)
-	if _, err := older.change(t.Context(), cluster.Change{ID: "x"}); !errs.Is(err, errs.Unavailable) || older.Health().OK {
+	if _, err := older.change(t.Context(), "", cluster.Change{ID: "x"}); !errs.Is(err, errs.Unavailable) || older.Health().OK {
 		t.Errorf("change: got %v, want Unavailable and a health problem", err)
 	}
 }

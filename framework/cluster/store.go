@@ -6,6 +6,7 @@ import (
 
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 const (
@@ -47,11 +48,11 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 }
 
 // decide submits a change to the local plugin, or to the leader if that is another station.
-func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Changed, err error) {
-	done, err = n.change(ctx, c)
+func (n store) decide(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+	done, err := n.change(ctx, n.me.Station, c)
 	if errs.Is(err, errs.Unavailable) && errs.From(err).Code == cluster.NotLeader {
 		if o := n.leader(ctx); o != nil {
-			err = o.requestRegistry(ctx, "/change", c, &done)
+			return n.remote.change(ctx, o.id, c)
 		}
 	}
 	return done, err
@@ -59,7 +60,7 @@ func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Chang
 
 // change submits a change to the local plugin only. If the plugin was the leader and did not commit the change, the
 // next leader might still commit it, so the error is errs.Unknown.
-func (n *Node) change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+func (n *Node) change(ctx context.Context, _ id.Station, c cluster.Change) (cluster.Changed, error) {
 	if n.lostState.Load() { // the plugin may still consider itself the only voter and the leader
 		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station is not a voter in the cluster.")
 	}
@@ -113,12 +114,18 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 		case <-time.After(lagTimeout):
 		}
 		if o := n.ahead(after); o != nil {
-			var news cluster.Delta
-			if err := o.requestRegistry(ctx, "/news", after, &news); err == nil && news.Revision > after {
+			if news, err := n.remote.news(ctx, o.id, after); err == nil && news.Revision > after {
 				return news, nil
 			}
 		}
 	}
+}
+
+// handleNews returns the registry changes after a revision to a peer that lags.
+func (n *Node) handleNews(ctx context.Context, _ id.Station, after uint64) (cluster.Delta, error) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout) // the local plugin may not have the change yet either
+	defer cancel()
+	return n.opts.Plugin.Watch(ctx, after)
 }
 
 // ahead returns an active peer whose registry has a later revision, or nil.

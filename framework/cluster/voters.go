@@ -129,8 +129,8 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
-	var h heartbeat
-	return o.request(ctx, "/hello", n.heartbeat(ctx, o), &h) == nil && h.Follows
+	h, err := n.remote.hello(ctx, station, n.heartbeat(ctx, o))
+	return err == nil && h.Follows
 }
 
 // Remove permanently removes a station from the cluster. Other stations take over its objects; if the station is reachable, the
@@ -147,7 +147,7 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 		}
 	}
 	if o := n.leader(ctx); o != nil && o.id == station {
-		if err := o.requestRegistry(ctx, "/yield", struct{}{}, &struct{}{}); err != nil {
+		if err := n.remote.yield(ctx, station, struct{}{}); err != nil {
 			return err
 		}
 	}
@@ -155,19 +155,19 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 }
 
 // transferLeadership transfers leadership to the requesting station.
-func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
+func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) error {
 	status := n.status(ctx)
 	if !status.Leads {
-		return struct{}{}, nil
+		return nil
 	}
 	s, _ := n.Registry.Station(to)
 	if !status.Members[s.VoterID] {
 		if !n.follows(ctx, to) {
-			return struct{}{}, errs.New(errs.Unavailable, "", "Station %q has not caught up with the leader yet. Try again.", to)
+			return errs.New(errs.Unavailable, "", "Station %q has not caught up with the leader yet. Try again.", to)
 		}
 		if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID, Votes: true}); err != nil {
-			return struct{}{}, err
+			return err
 		}
 	}
-	return struct{}{}, n.opts.Plugin.SetMember(ctx, cluster.Member{ID: n.me.VoterID, Remove: true})
+	return n.opts.Plugin.SetMember(ctx, cluster.Member{ID: n.me.VoterID, Remove: true})
 }

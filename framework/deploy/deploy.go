@@ -14,6 +14,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/migrate"
@@ -40,6 +41,7 @@ type Options struct {
 	Migrations *migrate.Runner
 	Jobs       *scheduler.Admin
 	Cluster    membership.Cluster
+	RPC        *rpc.Endpoint      // nil on a standalone station
 	Local      *reserved.Table    // holds the records of a standalone station
 	Registry   *registry.Registry // holds the records of a cluster; nil on a standalone station
 	Log        *slog.Logger
@@ -49,6 +51,7 @@ type Options struct {
 type Manager struct {
 	Options
 	table    table
+	factsAt  rpc.Func[id.Station, factsQuery, facts]
 	checking chan struct{} // a semaphore
 	applying chan struct{} // a lock, held while a deployment is recorded and applied
 
@@ -62,6 +65,9 @@ type Manager struct {
 // New returns a Manager. Call Load before opening the sources, and Resume afterward.
 func New(o Options) *Manager {
 	m := &Manager{Options: o, table: o.Local, checking: make(chan struct{}, maxChecks), applying: make(chan struct{}, 1)}
+	m.factsAt = rpc.Register(o.RPC, "/deploy/facts", func(ctx context.Context, _ id.Station, q factsQuery) (facts, error) {
+		return m.localFacts(ctx, q)
+	})
 	if o.Registry != nil {
 		m.table = o.Registry.Deployments()
 	}

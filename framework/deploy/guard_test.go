@@ -1,13 +1,14 @@
 package deploy_test
 
 import (
-	"context"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/deploy"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -30,14 +31,14 @@ type homeDown struct{ membership.Cluster }
 
 func (homeDown) Elsewhere(id.Object) id.Station { return "there" }
 
-func (homeDown) Request(context.Context, id.Station, string, any, any) error {
-	return errs.New(errs.Unavailable, "", "No response.")
-}
-
 func TestGuardWithoutTheHome(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
-	s.Deploy.Cluster = homeDown{}
+	o := s.Deploy.Options
+	o.Cluster, o.RPC = homeDown{}, rpc.New("here", func(http.ResponseWriter, *http.Request, id.Station) error {
+		return errs.New(errs.Unavailable, "", "No response.")
+	})
+	s.Deploy = deploy.New(o)
 	s.deploy(deploy.Request{Files: files{"a.lua": returns("old")}})
 	s.deploy(deploy.Request{Files: files{"a.lua": `object.migrations = { "m" } function m() end function GET() end`}})
 	_, _, err := s.Deploy.Rollback(t.Context(), sources.Publication{Object: "a"}, 1, false)

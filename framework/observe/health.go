@@ -77,7 +77,7 @@ func (v *Views) IsCritical(ctx context.Context) bool {
 }
 
 // Watch starts sampling the CPU load, saving the objects' usage and, if there are recipients, sending alerts. Call it once, before
-// serving PeerHandlers. The returned stop function cancels these tasks and waits for them to finish.
+// the station serves its peers. The returned stop function cancels these tasks and waits for them to finish.
 func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
@@ -133,7 +133,7 @@ func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]a
 
 func (v *Views) gatherReasons(ctx context.Context) ([]health.Reason, map[id.Station]alert.Memory) {
 	stations := append([]id.Station{v.Station}, v.Cluster.ActivePeers()...)
-	reports := gather(ctx, v, stations, healthPath, healthRequest{Key: rand.Text()}, v.localHealth)
+	reports := v.gatherHealth(ctx, stations, healthRequest{Key: rand.Text()})
 	reasons := v.Cluster.PeerReasons(func(station id.Station) bool {
 		_, ok := reports[station]
 		return ok

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/framework/observe/recorder"
@@ -44,14 +44,10 @@ func (v *Views) pollStations(ctx context.Context, q ChangesQuery, at map[id.Stat
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
 	stations := v.Cluster.Stations()
-	parts := fanout.Gather(stations, func(station id.Station) (c Changes, ok bool) {
+	parts := rpc.Gather(stations, func(station id.Station) (Changes, bool) {
 		own := q
 		own.Cursor, own.Wait = at[station].String(), 0
-		if station == v.Station {
-			c, err := v.localChanges(ctx, "", own)
-			return c, err == nil
-		}
-		err := v.Cluster.Request(ctx, station, changesPath, own, &c)
+		c, err := v.changesAt(ctx, station, own)
 		return c, err == nil
 	})
 	all.Since, all.Objects = time.Now(), parts[v.Station].Objects // every station follows the sources
@@ -93,7 +89,7 @@ type callsRequest struct {
 
 // sharedCalls returns the recent calls to an object and its instances on all stations, newest first and not redacted.
 func (v *Views) sharedCalls(ctx context.Context, q callsRequest) (all []recorder.EndedCall) {
-	for _, some := range gather(ctx, v, v.Cluster.Stations(), callsPath, q, v.localCalls) {
+	for _, some := range v.gatherCalls(ctx, v.Cluster.Stations(), q) {
 		all = append(all, some...)
 	}
 	slices.SortStableFunc(all, func(a, b recorder.EndedCall) int { return b.Began.Compare(a.Began) })

@@ -37,12 +37,12 @@ func (v *Views) Stats(ctx context.Context, q stats.Query) (stats.Report, error) 
 		}
 		request.Objects = []id.Object{q.Object}
 	} else {
-		first := gather(ctx, v, stations, topObjectsPath, request, v.localTopObjects)
+		first := v.gatherTopObjects(ctx, stations, request)
 		responding = slices.Collect(maps.Keys(first))
 		request.Objects = slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(first))...))))
 	}
 	all := stats.NewSums(request.Window)
-	responses := gather(ctx, v, responding, sumsPath, request, v.localSums)
+	responses := v.gatherSums(ctx, responding, request)
 	for _, sums := range responses {
 		all.Merge(sums)
 	}
@@ -97,7 +97,7 @@ func callStats(s *stats.Sum) stats.CallStats {
 // home does not respond.
 func (v *Views) Queues(ctx context.Context, objects []id.Object) map[id.Object]int {
 	all := map[id.Object]int{}
-	for _, queues := range gather(ctx, v, v.Cluster.Stations(), queuesPath, objects, v.localQueues) {
+	for _, queues := range v.gatherQueues(ctx, v.Cluster.Stations(), objects) {
 		maps.Copy(all, queues)
 	}
 	return all

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -15,11 +15,13 @@ import (
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
+	"github.com/dbbasic/station/framework/observe/recorder"
+	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Options are the dependencies of Views. All fields except Data, Secrets, Checks and MoreMetrics are required.
+// Options are the dependencies of Views. All fields except Data, RPC, Secrets, Checks and MoreMetrics are required.
 type Options struct {
 	Station id.Station
 	Version string // version of the station binary
@@ -35,6 +37,7 @@ type Options struct {
 	Plugins   Plugins
 	Sources   Sources
 	Cluster   Cluster
+	RPC       *rpc.Endpoint // nil on a standalone station
 	Listeners *events.Quota
 	Secrets   map[string]string // the scripts' secrets, by name
 
@@ -65,7 +68,6 @@ type Cluster interface {
 	HasLeader() bool
 	Stations() []id.Station
 	ActivePeers() []id.Station
-	Request(ctx context.Context, to id.Station, path string, request, response any) error
 	Home(object id.Object) id.Station
 	Elsewhere(object id.Object) id.Station
 	Health(plugins []pluginhost.Status) health.Health
@@ -79,54 +81,45 @@ type Views struct {
 	started time.Time
 	alerts  *alert.Alerts // nil if no alerts are configured
 	status  cachedStatus
+
+	gatherTopObjects gather[statsRequest, []id.Object]
+	gatherSums       gather[statsRequest, *stats.Sums]
+	gatherQueues     gather[[]id.Object, map[id.Object]int]
+	gatherCalls      gather[callsRequest, []recorder.EndedCall]
+	gatherHealth     gather[healthRequest, healthReport]
+	changesAt        rpc.Func[id.Station, ChangesQuery, Changes]
 }
 
 // NewViews returns the views of a station and records the current time as the station's start time.
-func NewViews(o Options) *Views { return &Views{Options: o, started: time.Now()} }
-
-// The paths on which stations serve their local part of a view.
-const (
-	topObjectsPath = "/stats/top"
-	sumsPath       = "/stats/sums"
-	queuesPath     = "/queues"
-	changesPath    = "/changes"
-	callsPath      = "/calls"
-	healthPath     = "/health/reasons"
-)
-
-// PeerHandlers returns the handlers for view requests from other stations, keyed by path.
-func (v *Views) PeerHandlers() map[string]fanout.Handler {
-	return map[string]fanout.Handler{
-		topObjectsPath: peerHandler(v.localTopObjects),
-		sumsPath:       peerHandler(v.localSums),
-		queuesPath:     peerHandler(v.localQueues),
-		changesPath:    fanout.Typed(v.localChanges),
-		callsPath:      peerHandler(v.localCalls),
-		healthPath:     peerHandler(v.localHealth),
-	}
-}
-
-// localView computes this station's part of a view.
-type localView[Request, Response any] func(context.Context, Request) Response
-
-func peerHandler[Request, Response any](local localView[Request, Response]) fanout.Handler {
-	return fanout.Typed(func(ctx context.Context, _ id.Station, r Request) (Response, error) { return local(ctx, r), nil })
+func NewViews(o Options) *Views {
+	v := &Views{Options: o, started: time.Now()}
+	v.gatherTopObjects = registerView(v, "/stats/top", v.localTopObjects)
+	v.gatherSums = registerView(v, "/stats/sums", v.localSums)
+	v.gatherQueues = registerView(v, "/queues", v.localQueues)
+	v.gatherCalls = registerView(v, "/calls", v.localCalls)
+	v.gatherHealth = registerView(v, "/health/reasons", v.localHealth)
+	v.changesAt = rpc.Register(o.RPC, "/changes", v.localChanges)
+	return v
 }
 
 // peerTimeout limits how long a view waits for another station.
 const peerTimeout = time.Second
 
-// gather sends a request to the given stations and omits those that do not respond in time. For this station, it calls local instead.
-func gather[Request, Response any](
-	ctx context.Context, v *Views, stations []id.Station, path string, r Request, local localView[Request, Response],
-) map[id.Station]Response {
-	peers, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	return fanout.Gather(stations, func(station id.Station) (response Response, ok bool) {
-		if station == v.Station {
-			return local(ctx, r), true
-		}
-		err := v.Cluster.Request(peers, station, path, r, &response)
-		return response, err == nil
-	})
+// gather returns the given stations' parts of a view. It omits the peers that do not respond in time.
+type gather[Q, A any] func(ctx context.Context, stations []id.Station, q Q) map[id.Station]A
+
+// registerView registers the function that computes this station's part of a view.
+func registerView[Q, A any](v *Views, path string, local func(context.Context, Q) A) gather[Q, A] {
+	call := rpc.Register(v.RPC, path, func(ctx context.Context, _ id.Station, q Q) (A, error) { return local(ctx, q), nil })
+	return func(ctx context.Context, stations []id.Station, q Q) map[id.Station]A {
+		peers, cancel := context.WithTimeout(ctx, peerTimeout)
+		defer cancel()
+		return rpc.Gather(stations, func(station id.Station) (A, bool) {
+			if station == v.Station { // not subject to the timeout
+				return local(ctx, q), true
+			}
+			part, err := call(peers, station, q)
+			return part, err == nil
+		})
+	}
 }

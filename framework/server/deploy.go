@@ -13,11 +13,12 @@ func (s *Server) createDeploy() part {
 		Migrations: s.Migrations,
 		Jobs:       s.Jobs,
 		Cluster:    s.Cluster,
+		RPC:        s.peers,
 		Local:      s.table("deployments"),
 		Registry:   s.Sources.Registry,
 		Log:        s.log,
 	})
-	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons, peers: s.Deploy.PeerHandlers}
+	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons}
 }
 
 // openSources puts the scripts into service and finishes any interrupted deployment. On a station that is creating a cluster, it also moves

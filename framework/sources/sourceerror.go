@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/athome"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/health"
@@ -62,7 +62,7 @@ const (
 
 // Errors holds the current source errors. They are not stored, because startup finds them again.
 type Errors struct {
-	change  athome.Action[homeChange]
+	change  rpc.Action[id.Object, homeChange]
 	log     *slog.Logger
 	changes *changefeed.Feed
 

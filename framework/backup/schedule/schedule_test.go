@@ -39,9 +39,6 @@ type standalone struct{}
 
 func (standalone) HasLeader() bool           { return true }
 func (standalone) ActivePeers() []id.Station { return nil }
-func (standalone) Request(context.Context, id.Station, string, any, any) error {
-	return errors.ErrUnsupported
-}
 
 // fixture is a test scheduler that uses the default settings and backs up to a folder. Its backups are not valid archives and would fail
 // verification, so the fixture starts with no verification due.

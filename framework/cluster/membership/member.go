@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -60,19 +59,9 @@ func (m *Member) ActivePeers() []id.Station {
 	return m.Node.Active()
 }
 
-// Request implements Cluster.
-func (m *Member) Request(ctx context.Context, to id.Station, path string, request, response any) error {
-	return m.Node.Request(ctx, to, path, request, response)
-}
-
 // ForwardHTTP implements Cluster.
 func (m *Member) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	return m.Node.ForwardHTTP(w, r, to)
-}
-
-// Export implements Cluster.
-func (m *Member) Export(ctx context.Context, home id.Station, object id.Object) (io.ReadCloser, error) {
-	return m.Node.Export(ctx, home, object)
 }
 
 // Home implements Cluster.

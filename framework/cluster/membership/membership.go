@@ -6,7 +6,6 @@ package membership
 import (
 	"cmp"
 	"context"
-	"io"
 	"net/http"
 	"time"
 
@@ -28,13 +27,9 @@ type Cluster interface {
 	Stations() []id.Station
 	// ActivePeers returns the IDs of the other stations that send heartbeats.
 	ActivePeers() []id.Station
-	// Request sends a JSON request to a handler on another station and decodes the response.
-	Request(ctx context.Context, to id.Station, path string, request, response any) error
 	// ForwardHTTP forwards a client's request to another station. If it returns an error, nothing has been written to w. Errors:
 	// errs.NotFound for an unknown station; errs.Unavailable if the request did not start; errs.Unknown if the request may have started.
 	ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error
-	// Export reads an object's archive from its home, which must be another station. The caller must close the stream.
-	Export(ctx context.Context, home id.Station, object id.Object) (io.ReadCloser, error)
 
 	// Home returns the station that runs an object.
 	Home(object id.Object) id.Station
@@ -81,6 +76,21 @@ type Cluster interface {
 	PeerReasons(responded func(id.Station) bool) []health.Reason
 	// AddMetrics adds the replication metrics to a page.
 	AddMetrics(p *metrics.Page)
+}
+
+// SyncedRoute returns a function like c.Route that also waits until this station has caught up with the object's previous homes.
+func SyncedRoute(c Cluster) func(context.Context, id.Object) (elsewhere id.Station, done func(), err error) {
+	return func(ctx context.Context, object id.Object) (id.Station, func(), error) {
+		elsewhere, done, err := c.Route(ctx, object)
+		if err != nil || elsewhere != "" {
+			return elsewhere, done, err
+		}
+		if err := c.AwaitHome(ctx, object); err != nil {
+			done()
+			return "", nil, err
+		}
+		return c.Elsewhere(object), done, nil
+	}
 }
 
 // Local describes this station. The implementations need all of its fields.

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"time"
 
@@ -53,19 +52,9 @@ func (s *Standalone) Stations() []id.Station { return []id.Station{s.Station} }
 // ActivePeers returns nil.
 func (s *Standalone) ActivePeers() []id.Station { return nil }
 
-// Request fails, because there is no other station.
-func (s *Standalone) Request(_ context.Context, to id.Station, _ string, _, _ any) error {
-	return errNoSuchPeer(to)
-}
-
 // ForwardHTTP fails, because there is no other station.
 func (s *Standalone) ForwardHTTP(_ http.ResponseWriter, _ *http.Request, to id.Station) error {
 	return errNoSuchPeer(to)
-}
-
-// Export always fails because there is no other station.
-func (s *Standalone) Export(_ context.Context, home id.Station, _ id.Object) (io.ReadCloser, error) {
-	return nil, errNoSuchPeer(home)
 }
 
 // Home returns this station.

@@ -39,7 +39,7 @@ func (c *Replicator) ApplyConflict(ctx context.Context, name string, force bool)
 	if !known {
 		return Conflict{}, errOtherOwner(b.Object)
 	}
-	return ask(ctx, c, l.Home, applyPath, c.applyConflict, applyRequest{name, force})
+	return c.remote.applyConflict(ctx, l.Home, applyRequest{name, force})
 }
 
 func errOtherOwner(object id.Object) error {

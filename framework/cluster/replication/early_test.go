@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -26,21 +28,18 @@ func TestRequestBeforeScan(t *testing.T) {
 	s1.cutOff(true) // s1 dies
 	fresh := replication.New(replication.Options{
 		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
-		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler), Policy: s2.Policy,
+		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, RPC: rpc.New("s2", s2.send), Log: slog.New(slog.DiscardHandler),
+		Policy: s2.Policy,
 	})
 	requested := make(chan struct{}, 1)
 	n.mu.Lock()
-	s2.handlers = fresh.Handlers()
-	for path, handler := range s2.handlers {
-		s2.handlers[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
-			a, err := handler(ctx, from, request)
-			if path == "/replication/yield" {
-				select {
-				case requested <- struct{}{}:
-				default:
-				}
+	s2.serve = func(w http.ResponseWriter, r *http.Request, from id.Station) {
+		fresh.RPC.Serve(w, r, from)
+		if r.URL.Path == "/replication/yield" {
+			select {
+			case requested <- struct{}{}:
+			default:
 			}
-			return a, err
 		}
 	}
 	n.mu.Unlock()

@@ -2,12 +2,12 @@ package replication_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,6 +19,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/dataedit"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
@@ -41,7 +42,7 @@ type network struct {
 	disk     *storagetest.Memory
 	ahead    atomic.Int64 // offset of all stations' clocks, in nanoseconds
 
-	fetches chan chan struct{} // if not nil, each Fetch sends a channel here and waits until that channel is closed
+	fetches chan chan struct{} // if not nil, each download of a file sends a channel here and waits until that channel is closed
 
 	mu       sync.Mutex
 	stations map[id.Station]*station
@@ -111,9 +112,9 @@ type station struct {
 	disk     *disk
 	link     *clustertest.Station // connection to the registry
 	registry *registry.Registry
-	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
-	cut      atomic.Bool // the station is partitioned from all others
-	patient  atomic.Bool // the station's takeover delay does not pass
+	serve    func(http.ResponseWriter, *http.Request, id.Station) // guarded by net.mu, because a test may replace it
+	cut      atomic.Bool                                          // the station is partitioned from all others
+	patient  atomic.Bool                                          // the station's takeover delay does not pass
 }
 
 func newNetwork(t *testing.T, names ...id.Station) *network {
@@ -161,10 +162,10 @@ func (n *network) join(name id.Station) *station {
 	})
 	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
-		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
+		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, RPC: rpc.New(name, s.send), Log: log,
 		Policy: func(id.Object) (*instance.Policy, error) { return nil, nil },
 	})
-	s.handlers = s.Handlers()
+	s.serve = s.RPC.Serve
 	n.mu.Lock()
 	n.stations[name] = s
 	n.mu.Unlock()
@@ -223,53 +224,28 @@ func (s *station) Lost(name id.Station) bool {
 	return !s.patient.Load() && s.net.reach(s.name, name) == nil
 }
 
-// Request implements replication.Peers.
-func (s *station) Request(ctx context.Context, to id.Station, path string, request, response any) error {
+// send implements rpc.Transport.
+func (s *station) send(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	other := s.net.reach(s.name, to)
 	if other == nil {
 		return errs.New(errs.Unavailable, "home_down", "The station is not responding.")
 	}
-	b, raw := request.([]byte)
-	if !raw {
-		b, _ = json.Marshal(request)
-	}
-	s.net.thawed(to)
-	s.net.mu.Lock() // a test may replace a handler
-	handler := other.handlers[path]
-	s.net.mu.Unlock()
-	a, err := handler(ctx, s.name, b)
-	if err != nil {
-		return err
-	}
-	if s.net.loses(s.name, path) {
-		return errs.New(errs.Unknown, "", "The response was lost.")
-	}
-	if to, raw := response.(*[]byte); raw {
-		*to = a.([]byte)
-		return nil
-	}
-	if b, err = json.Marshal(a); err != nil {
-		return err
-	}
-	return json.Unmarshal(b, response)
-}
-
-// Fetch implements replication.Peers.
-func (s *station) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
-	other := s.net.reach(s.name, to)
-	if other == nil {
-		return nil, errs.New(errs.Unavailable, "home_down", "The station is not responding.")
-	}
-	if s.net.fetches != nil {
+	if s.net.fetches != nil && r.URL.Path == "/replication/file" {
 		proceed := make(chan struct{})
 		s.net.fetches <- proceed
 		<-proceed
 	}
-	f, r, err := other.disk.ReadFile(ctx, object, file, 0)
-	if err == nil && f.Hash != hash {
-		return nil, errs.New(errs.Unavailable, "hash_mismatch", "The file has changed.")
+	s.net.thawed(to)
+	s.net.mu.Lock()
+	serve := other.serve
+	s.net.mu.Unlock()
+	response := httptest.NewRecorder()
+	serve(response, r, s.name)
+	if s.net.loses(s.name, r.URL.Path) {
+		return errs.New(errs.Unknown, "", "The response was lost.")
 	}
-	return r, err
+	_, err := response.Body.WriteTo(w)
+	return err
 }
 
 // create creates objects with the given home.

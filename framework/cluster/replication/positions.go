@@ -37,8 +37,8 @@ func (c *Replicator) positionsItem(q *queue) item {
 func (c *Replicator) compare(home id.Station) {
 	ctx, cancel := context.WithTimeout(c.ctx, tick)
 	defer cancel()
-	var a positionsResponse
-	if err := c.Peers.Request(ctx, home, positionsPath, struct{}{}, &a); err != nil {
+	a, err := c.remote.positions(ctx, home, struct{}{})
+	if err != nil {
 		return // retried at the next tick
 	}
 	c.mu.Lock()

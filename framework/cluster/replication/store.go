@@ -27,10 +27,10 @@ const (
 )
 
 // store handles a request with commits and positions from a home.
-func (c *Replicator) store(ctx context.Context, from id.Station, request []byte) (any, error) {
+func (c *Replicator) store(ctx context.Context, from id.Station, request []byte) (storeResponse, error) {
 	commits, err := kernelside.DecodeCommits(request)
 	if err != nil {
-		return nil, errs.Wrap(errs.Invalid, "replication.store", err,
+		return storeResponse{}, errs.Wrap(errs.Invalid, "replication.store", err,
 			"Cannot decode the commits from station %q. Check that both stations run the same version.", from)
 	}
 	byObject := map[id.Object][]storage.Commit{}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -15,10 +15,9 @@ import (
 func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]Head {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (position Head, known bool) {
-		var at map[id.Object]Head
+	all := rpc.Gather(c.Peers.Active(), func(station id.Station) (position Head, known bool) {
 		// Bypass the batch, where a request for the same object may carry an epoch.
-		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at)
+		at, err := c.remote.yield(ctx, station, map[id.Object]uint64{object: 0})
 		position, known = at[object]
 		return position, known && err == nil
 	})

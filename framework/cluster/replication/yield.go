@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -71,7 +71,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 				left = append(left, s.ID)
 			}
 		}
-		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (Head, bool) {
+		maps.Copy(replicas, rpc.Gather(left, func(station id.Station) (Head, bool) {
 			at, err := c.yields(station).request(ctx, object, epoch)
 			position, known := at[object]
 			return position, known && err == nil
@@ -119,11 +119,10 @@ func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]Hea
 	b := c.yieldBatches[station]
 	if b == nil {
 		b = &batch[uint64, map[id.Object]Head]{}
-		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]Head, err error) {
+		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (map[id.Object]Head, error) {
 			ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 			defer cancel()
-			err = c.Peers.Request(ctx, station, yieldPath, epochs, &at)
-			return at, err
+			return c.remote.yield(ctx, station, epochs)
 		}
 		c.yieldBatches[station] = b
 	}

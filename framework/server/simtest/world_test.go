@@ -130,6 +130,10 @@ func (w *world) request(ctx context.Context, from *run, name id.Station, path st
 	if failed != nil || response == nil {
 		return true, failed
 	}
+	if to, raw := response.(*[]byte); raw {
+		*to = a.([]byte)
+		return true, nil
+	}
 	return true, json.Unmarshal(text(a), response)
 }
 
