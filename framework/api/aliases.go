@@ -14,10 +14,10 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// This file keeps the Python prototype's clients working by mapping their requests onto the operations in routes.go.
+// This file maps the requests in docs/reference/http/aliases.md onto the operations in routes.go.
 // Do not add aliases: each alias flag reserves a query parameter that scripts can then no longer use.
 
-// pathAliases maps the prototype's paths to the current ones.
+// pathAliases maps the older paths to the current ones.
 var pathAliases = map[string]string{
 	"/objects":          "/api/objects",
 	"/cluster/info":     "/api/cluster/info",

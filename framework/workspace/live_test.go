@@ -466,8 +466,8 @@ func TestFileInTheWay(t *testing.T) {
 	b.Expect("b", "b")
 }
 
-// TestImported checks that a script file is written for a stored source that loads, but not for a non-Lua source that was imported
-// from the prototype.
+// TestImported checks that a script file is written for a stored source that loads, but not for a non-Lua source that version 0.1.0
+// has imported.
 func TestImported(t *testing.T) {
 	b := newWorkspace(t)
 	ctx := t.Context()

@@ -8,7 +8,7 @@
 //   - Sizes are in bytes. A duration's name includes its unit. Hashes are SHA-256, as 64 hex digits.
 //   - A paged list has next_cursor if more items follow. The client sends it back as the parameter "cursor".
 //
-// Clients of the Python prototype read the object list, sources, versions, metadata, state, logs, files, status, tests, rollbacks and
+// Clients of the HTTP aliases read the object list, sources, versions, metadata, state, logs, files, status, tests, rollbacks and
 // the cluster's info, stations and moves. That is why names such as is_master remain.
 package apitypes
 

@@ -99,7 +99,7 @@ type Moved struct {
 	FromStation     id.Station `json:"from_station"`
 	ToStation       id.Station `json:"to_station"`
 	DurationMS      float64    `json:"duration_ms"`
-	DurationSeconds float64    `json:"duration_seconds"` // the same duration, for the Python prototype's clients
+	DurationSeconds float64    `json:"duration_seconds"` // the same duration, for clients of the HTTP aliases
 }
 
 // ConflictList holds the cluster's unresolved conflicts.

@@ -530,7 +530,7 @@ func stations() []badRequest {
 			fine("a body for "+path+" that never arrives", requestOf("GET", path, "", "Content-Length: 9000000"), 200),
 		)
 	}
-	all = append(all, each("a cluster route of the prototype", []string{
+	all = append(all, each("a cluster route without an alias", []string{
 		"heartbeat", "replicate", "replicate_file", "append_log", "import", "register", "info/", "migrate/x", "",
 	}, func(text string) badRequest {
 		return bad("", requestOf("POST", "/cluster/"+text, "{}", typeJSON), 404, "no_such_path")

@@ -34,7 +34,7 @@ var operationBodies = map[string]string{
 	"POST /api/cluster/drain":            "{}",
 }
 
-// aliasRequests lists the aliases for the prototype's clients.
+// aliasRequests lists the HTTP aliases.
 var aliasRequests = []operationRequest{
 	{"GET /objects", ""},
 	{"GET /objects/{id}?source=true", ""},

@@ -94,15 +94,14 @@ end`,
 function POST() schedule.after(3600, "remind", nil, { name = "remind 1042" }) end
 function remind() end
 function cleanup() end`,
-	"scripts/echo.lua":                    `function POST(request) return request end`,
-	"scripts/notes.lua":                   `function GET() return files.list() end`,
-	"scripts/shop.lua":                    `function GET() return files.list() end`,
-	"dist/index.html":                     `<!doctype html><title>Shop</title><script type="module" src="/assets/app.js"></script>`,
-	"dist/assets/app.js":                  `document.body.append("Welcome")`,
-	"greeter.lua":                         `function GET() return "Hello again" end`,
-	"plan.txt":                            "Buy milk\n",
-	"cat.png":                             GrayPNG(64, 48),
-	"../prototype/data/state/a/state.tsv": "key\tvalue\nn\t1\n",
+	"scripts/echo.lua":   `function POST(request) return request end`,
+	"scripts/notes.lua":  `function GET() return files.list() end`,
+	"scripts/shop.lua":   `function GET() return files.list() end`,
+	"dist/index.html":    `<!doctype html><title>Shop</title><script type="module" src="/assets/app.js"></script>`,
+	"dist/assets/app.js": `document.body.append("Welcome")`,
+	"greeter.lua":        `function GET() return "Hello again" end`,
+	"plan.txt":           "Buy milk\n",
+	"cat.png":            GrayPNG(64, 48),
 }
 
 var anyURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)

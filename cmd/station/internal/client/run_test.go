@@ -4,15 +4,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
-
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api"
 )
 
 // TestCommandsForParameters checks that commandsFor maps only alias flags, and only to commands that exist.
 func TestCommandsForParameters(t *testing.T) {
-	root := cli.Group("station", "", append(Commands(nil), &cobra.Command{Use: "import", Run: func(*cobra.Command, []string) {}})...)
+	root := cli.Group("station", "", Commands(nil)...)
 	for name, command := range commandsFor {
 		if !api.IsAliasFlag("GET", name, "true") {
 			t.Errorf("%s is not an alias flag", name)
