@@ -134,7 +134,7 @@ func timeParam(p args, name string) (time.Time, error) {
 	if !ok {
 		return time.Time{}, nil
 	}
-	at, ok := epoch(s)
+	at, ok := parseUnix(s)
 	if !ok {
 		// An unescaped "+" before the zone offset arrives as a space.
 		if n := len(s) - len(" 01:00"); n > 0 && s[n] == ' ' {
@@ -153,8 +153,8 @@ func timeParam(p args, name string) (time.Time, error) {
 	return at, nil
 }
 
-// epoch parses Unix seconds with an optional fraction, up to the year 9999.
-func epoch(s string) (time.Time, bool) {
+// parseUnix parses Unix seconds with an optional fraction, up to the year 9999.
+func parseUnix(s string) (time.Time, bool) {
 	whole, fraction, _ := strings.Cut(s, ".")
 	seconds, err := strconv.ParseUint(whole, 10, 64)
 	if err != nil || seconds > 253402300799 || strings.HasSuffix(s, ".") || len(fraction) > 9 {

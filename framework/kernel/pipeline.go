@@ -245,7 +245,7 @@ func (p *pipeline) resolve(list []*pending) {
 func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 	e := errs.From(err)
 	switch e.Kind {
-	case errs.Unavailable, errs.Unknown, errs.StaleEpoch:
+	case errs.Unavailable, errs.Unknown, errs.Fenced:
 		return err
 	case errs.OutOfSequence: // the commit was in flight when an earlier commit failed
 		return builtOn(err)

@@ -33,7 +33,7 @@ type link struct {
 	err   error         // fails every call before it reaches storage
 	delay time.Duration // delays each response
 
-	stale uint64 // the leases up to this epoch are from before a failover
+	stale uint64 // the leases up to this term are from before a failover
 }
 
 func (l *link) set(err error, delay time.Duration) {
@@ -64,19 +64,19 @@ func (l *link) Roster(ctx context.Context) (roster storage.Roster, err error) {
 	err = l.call(ctx, func() (err error) {
 		roster, err = l.Leaser.Roster(ctx)
 		for i := range roster.Leases {
-			roster.Leases[i].Stale = roster.Leases[i].Epoch <= l.stale
+			roster.Leases[i].Stale = roster.Leases[i].Term <= l.stale
 		}
 		return err
 	})
 	return roster, err
 }
 
-func (l *link) Acquire(ctx context.Context, database string, c storage.Claim) (epoch uint64, err error) {
+func (l *link) Acquire(ctx context.Context, database string, c storage.Claim) (term uint64, err error) {
 	err = l.call(ctx, func() (err error) {
-		epoch, err = l.Leaser.Acquire(ctx, database, c)
+		term, err = l.Leaser.Acquire(ctx, database, c)
 		return err
 	})
-	return epoch, err
+	return term, err
 }
 
 func (l *link) Renew(ctx context.Context) error {
@@ -285,7 +285,7 @@ func TestOwnLeaseIsReacquiredAtOnce(t *testing.T) {
 		time.Sleep(pollInterval / 2)
 		second := b.start(t)
 		began := time.Now()
-		a.link.set(errs.New(errs.StaleEpoch, "", "The plugin has restarted."), 0)
+		a.link.set(errs.New(errs.Fenced, "", "The plugin has restarted."), 0)
 		<-active.Context().Done()
 		if active.Release() {
 			t.Error("a term that had ended released the lease")

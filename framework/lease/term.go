@@ -80,7 +80,7 @@ func (t *Term) keep() {
 			break
 		}
 		failure = t.renew()
-		if errs.Is(failure, errs.StaleEpoch) {
+		if errs.Is(failure, errs.Fenced) {
 			t.cancel(failure)
 		}
 	}

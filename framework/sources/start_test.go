@@ -257,7 +257,7 @@ func TestStartWithRejectedCommits(t *testing.T) {
 	b.Crash()
 	b.Before.Store(new(hook(func(batch []storage.Commit) error {
 		if slices.ContainsFunc(batch, func(c storage.Commit) bool { return c.Object == "a" }) {
-			return errs.New(errs.StaleEpoch, "", "The object belongs to others.")
+			return errs.New(errs.Fenced, "", "The object belongs to others.")
 		}
 		return nil
 	})))

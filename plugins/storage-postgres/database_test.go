@@ -222,7 +222,7 @@ func TestSeveralHosts(t *testing.T) {
 	setReadOnly(second, "on")
 	setReadOnly(first, "off")
 	wantError(t, put(db, "a", "2"), errs.Unavailable, "is read-only")
-	wantError(t, put(db, "a", "2"), errs.StaleEpoch, "earlier state") // the servers do not replicate
+	wantError(t, put(db, "a", "2"), errs.Fenced, "earlier state") // the servers do not replicate
 	must(t, storagetest.TakeLease(t.Context(), db))
 	must(t, put(db, "a", "3"))
 	wantStored(t, first.URL("postgres"), "a", "3")

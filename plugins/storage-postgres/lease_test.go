@@ -68,9 +68,9 @@ func TestFrozenWriterOfAnotherRole(t *testing.T) {
 func TestLostWritesAreNoticed(t *testing.T) {
 	t.Parallel()
 	for name, rollback := range map[string]string{
-		"the last write":                         `UPDATE station.fence SET writes = writes - 1`,
-		"the acquisition, whose epoch is reused": `UPDATE station.fence SET holder = 'other'; UPDATE station.lease SET holder = 'other'`,
-		"everything":                             `TRUNCATE station.fence, station.lease, station.kv`,
+		"the last write":                        `UPDATE station.fence SET writes = writes - 1`,
+		"the acquisition, whose term is reused": `UPDATE station.fence SET holder = 'other'; UPDATE station.lease SET holder = 'other'`,
+		"everything":                            `TRUNCATE station.fence, station.lease, station.kv`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			url := pgtest.Database(t)
@@ -79,9 +79,9 @@ func TestLostWritesAreNoticed(t *testing.T) {
 			must(t, db.Renew(t.Context()))
 			must(t, db.View(func(kv.Reader) error { return nil })) // a new connection would be rejected instead
 			pgtest.Exec(t, url, rollback)
-			wantError(t, db.Renew(t.Context()), errs.StaleEpoch, "earlier state")
-			wantError(t, put(db, "b", "1"), errs.StaleEpoch, "earlier state")
-			wantError(t, db.View(func(kv.Reader) error { return nil }), errs.StaleEpoch, "earlier state")
+			wantError(t, db.Renew(t.Context()), errs.Fenced, "earlier state")
+			wantError(t, put(db, "b", "1"), errs.Fenced, "earlier state")
+			wantError(t, db.View(func(kv.Reader) error { return nil }), errs.Fenced, "earlier state")
 			wantStored(t, url, "b", "")
 		})
 	}
@@ -106,7 +106,7 @@ func TestCommitDelayedAcrossTakeover(t *testing.T) {
 		return w.Put([]byte("a"), []byte("late"))
 	})
 	wantStored(t, url, "a", "new")
-	wantError(t, err, errs.StaleEpoch, "taken over")
+	wantError(t, err, errs.Fenced, "taken over")
 }
 
 func TestRevokeSparesOtherWriters(t *testing.T) {
@@ -156,7 +156,7 @@ func TestLeaseEndsWithItsServer(t *testing.T) {
 	url := pgtest.Database(t)
 	db := connect(t, url)
 	pgtest.Exec(t, url, `UPDATE station.lease SET server = server - interval '1 second'`)
-	wantError(t, db.Renew(t.Context()), errs.StaleEpoch, "restarted")
+	wantError(t, db.Renew(t.Context()), errs.Fenced, "restarted")
 }
 
 // resume opens a database with the given data folder, and tries to acquire a lease for a new station.
@@ -189,7 +189,7 @@ func TestServerThatIsBehind(t *testing.T) {
 
 			db, err = resume(t, dir, url)
 			wantError(t, err, errs.Unavailable, "earlier state")
-			wantError(t, put(unaware, "b", "2"), errs.StaleEpoch, "earlier state")
+			wantError(t, put(unaware, "b", "2"), errs.Fenced, "earlier state")
 			_, err = resume(t, t.TempDir(), url)
 			wantError(t, err, errs.Unavailable, "earlier state")
 			for _, want := range []int{1, 0} {

@@ -25,8 +25,8 @@ import (
 // progress identifies the last write that the database has confirmed to this station. It is zero until the station's first term.
 type progress struct {
 	fencingToken
-	database   string // storage.Roster.Database
-	generation uint64 // identifies the last loss that had been accepted when the term began
+	database string // storage.Roster.Database
+	lastLoss uint64 // identifies the last loss that had been accepted when the term began
 }
 
 // The file has a fixed layout and is overwritten in place, so it needs no free space and stays readable while it changes.
@@ -40,7 +40,7 @@ func readProgress(dir string) (*progress, error) {
 	p := &progress{}
 	text, err := os.ReadFile(filepath.Join(dir, progressName))
 	if err == nil && len(text) > 0 {
-		_, err = fmt.Fscanf(bytes.NewReader(text), progressFormat, &p.writes, &p.epoch, &p.generation, &p.database, &p.holder)
+		_, err = fmt.Fscanf(bytes.NewReader(text), progressFormat, &p.writes, &p.term, &p.lastLoss, &p.database, &p.holder)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errs.New(errs.Invalid, "", "The file %s cannot be read: %v. Without it, the station cannot tell whether the "+
@@ -72,7 +72,7 @@ func (d *database) syncProgress(p *progress) (err error) {
 // saveProgress records p without waiting for the disk. After a power failure, the station may only know less than it did.
 func (d *database) saveProgress(p *progress) error {
 	d.progress.Store(p)
-	line := fmt.Sprintf(progressFormat, p.writes, p.epoch, p.generation, p.database, p.holder)
+	line := fmt.Sprintf(progressFormat, p.writes, p.term, p.lastLoss, p.database, p.holder)
 	_, err := d.progressFile.WriteAt(fmt.Appendf(nil, "%-*s\n", progressSize-1, line), 0)
 	return err
 }
@@ -81,25 +81,25 @@ func (d *database) saveProgress(p *progress) error {
 type lossStatements struct {
 	create []string
 
-	generation, unmarked, identify, mark, read, accept string
+	lastLoss, unmarked, identify, mark, read, accept string
 }
 
 func newLossStatements(table func(string) string) lossStatements {
-	loss, term := table("loss"), table("term")
-	generation := `(SELECT coalesce(max(generation), 0) FROM ` + loss + ` WHERE accepted)`
+	loss, terms := table("loss"), table("term")
+	lastLoss := `(SELECT coalesce(max(generation), 0) FROM ` + loss + ` WHERE accepted)`
 	unmarked := `NOT EXISTS (SELECT FROM ` + loss + ` WHERE NOT accepted)`
 	return lossStatements{
 		create: []string{
-			`CREATE TABLE IF NOT EXISTS ` + term + ` (epoch bigint NOT NULL, holder text NOT NULL, writes bigint)`,
+			`CREATE TABLE IF NOT EXISTS ` + terms + ` (epoch bigint NOT NULL, holder text NOT NULL, writes bigint)`,
 			`CREATE TABLE IF NOT EXISTS ` + loss + ` (generation bigint NOT NULL, accepted bool NOT NULL DEFAULT false)`,
 		},
-		generation: generation,
-		unmarked:   unmarked,
-		identify:   `SELECT id, to_regclass($1) IS NULL FROM ` + table("roster"),
-		// A term has no count if a station of version 0.1.0 has ended it. The time orders the generations of different copies.
+		lastLoss: lastLoss,
+		unmarked: unmarked,
+		identify: `SELECT id, to_regclass($1) IS NULL FROM ` + table("roster"),
+		// A term has no count if a station of version 0.1.0 has ended it. The time orders the losses of different copies.
 		mark: `INSERT INTO ` + loss + ` SELECT greatest($1::bigint + 1, (extract(epoch FROM now()) * 1e6)::bigint)
-			WHERE ` + unmarked + ` AND ($1 > ` + generation + ` OR $1 = ` + generation + ` AND NOT EXISTS (
-				SELECT FROM ` + term + ` t LEFT JOIN ` + table("fence") + ` f USING (epoch, holder)
+			WHERE ` + unmarked + ` AND ($1 > ` + lastLoss + ` OR $1 = ` + lastLoss + ` AND NOT EXISTS (
+				SELECT FROM ` + terms + ` t LEFT JOIN ` + table("fence") + ` f USING (epoch, holder)
 				WHERE epoch = $2 AND holder = $3 AND coalesce(f.writes, t.writes, $4) >= $4))`,
 		read:   `SELECT generation FROM ` + loss + ` WHERE NOT accepted ORDER BY generation LIMIT 1`,
 		accept: `UPDATE ` + loss + ` SET accepted = true WHERE NOT accepted`,
@@ -149,7 +149,7 @@ func (d *database) checkProgress(ctx context.Context, c *pgconn.PgConn, p *progr
 	}
 	if p.database != "" {
 		number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-		queue(d.lossSQL.mark, number(p.generation), number(p.epoch), p.holder, number(p.writes))
+		queue(d.lossSQL.mark, number(p.lastLoss), number(p.term), p.holder, number(p.writes))
 	}
 	queue(d.lossSQL.read)
 	results, err := c.ExecBatch(ctx, &batch).ReadAll()

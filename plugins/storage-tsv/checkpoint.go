@@ -122,7 +122,7 @@ func (s *Store) rewriteRows(omit map[*object]bool) error {
 	b := []byte(objectsHeader)
 	rows := 0
 	for _, o := range all {
-		if o.flushed.generation() == (generation{}) || omit[o] {
+		if o.flushed.edition() == (edition{}) || omit[o] {
 			continue
 		}
 		start := len(b)

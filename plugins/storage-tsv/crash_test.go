@@ -72,7 +72,7 @@ func newHistory() *history {
 // next returns a random valid commit that follows the commits in before.
 func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) storage.Commit {
 	h.tick++
-	before = lastLife(before)
+	before = sinceRemoval(before)
 	st := hlc.Stamp{Time: hlc.Time(h.tick) << 16, Station: testStation}
 	c := storage.Commit{Object: name, Incarnation: 1, Sequence: uint64(len(before)) + 1, Stamp: st}
 	head := uint64(0)
@@ -124,8 +124,8 @@ func (h *history) next(rnd *rand.Rand, name id.Object, before []storage.Commit) 
 	return c
 }
 
-// lastLife returns the commits after the last removal.
-func lastLife(commits []storage.Commit) []storage.Commit {
+// sinceRemoval returns the commits after the last removal.
+func sinceRemoval(commits []storage.Commit) []storage.Commit {
 	for i, c := range slices.Backward(commits) {
 		if c.Remove {
 			return commits[i+1:]
@@ -208,7 +208,7 @@ func (h *history) verify(t testing.TB, s *Store) {
 // endsWith reports whether each object is at its last commit in h.acked.
 func (h *history) endsWith(objects map[id.Object]storage.Object) bool {
 	for name, o := range objects {
-		commits := lastLife(h.acked[name])
+		commits := sinceRemoval(h.acked[name])
 		if o.Sequence != uint64(len(commits)) || o.Sequence > 0 && o.Position != commits[o.Sequence-1].Position {
 			return false
 		}
@@ -223,7 +223,7 @@ func checkObject(t testing.TB, name id.Object, s *Store, got storage.Object, com
 	state := map[string]storage.StateChange{}
 	var log []storage.Entry
 	var versions []storage.Version
-	for _, c := range lastLife(commits) {
+	for _, c := range sinceRemoval(commits) {
 		if c.Incarnation != want.Incarnation {
 			clear(state)
 			log, versions, want.Hash, want.Forgotten = nil, nil, "", 0

@@ -99,7 +99,7 @@ func (e *export) file(name string) (i int, there bool) {
 
 // hold opens the files that are about to change, if the export has yet to read them. The caller holds o.files.
 func (e *export) hold(changes []*storage.FileChange) {
-	if e.o.snapshot().generation() != e.generation() {
+	if e.o.snapshot().edition() != e.edition() {
 		return // the exported incarnation's files are gone
 	}
 	for _, c := range changes {
@@ -132,7 +132,7 @@ func (e *export) open(f *storage.File) (io.ReadCloser, error) {
 	case held:
 	case e.lost != nil:
 		return nil, e.lost
-	case e.o.snapshot().generation() != e.generation():
+	case e.o.snapshot().edition() != e.edition():
 		return nil, errGone
 	default:
 		var err error
@@ -164,7 +164,7 @@ func (e *export) verify(f *storage.File) error {
 // instead would make a restored object run older code. An archive lists its contents before it includes them, so salvage has to read
 // everything in advance. It does so only for an object that is known to have a loss.
 func (e *export) salvage() (files []storage.File, err error) {
-	of := owner{e.o.id, e.generation()}
+	of := owner{e.o.id, e.edition()}
 	if n := len(e.versions); e.Hash != "" && (n == 0 || e.versions[n-1].Number < e.Head) {
 		name := e.o.table(versionKind).name
 		e.s.noteLoss(of, name, lostLines, name+" lacks the newest version")
@@ -258,7 +258,7 @@ func (e *export) source(number uint64) ([]byte, error) {
 	if v := e.versions[i]; v.Text != nil {
 		return v.Text, nil
 	}
-	return e.s.versionText(e.o, e.generation(), &e.versions[i])
+	return e.s.versionText(e.o, e.edition(), &e.versions[i])
 }
 
 // entries writes the log, which may have been trimmed since the snapshot was taken.

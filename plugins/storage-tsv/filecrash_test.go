@@ -55,7 +55,7 @@ func (h *history) addFiles(t testing.TB, s *Store, rnd *rand.Rand, c *storage.Co
 // filesOf returns the files that result from an object's commits.
 func filesOf(commits []storage.Commit) []storage.File {
 	files := map[string]storage.File{}
-	commits = lastLife(commits)
+	commits = sinceRemoval(commits)
 	for i, c := range commits {
 		if i > 0 && c.Incarnation != commits[i-1].Incarnation {
 			clear(files)
@@ -110,7 +110,7 @@ func (h *history) checkNoStrayFiles(t testing.TB, s *Store, m *memFS) {
 	}
 	for name, commits := range h.acked {
 		h.checkFiles(t, name, s, commits)
-		if len(commits) > 0 && len(lastLife(commits)) == 0 {
+		if len(commits) > 0 && len(sinceRemoval(commits)) == 0 {
 			checkForgotten(t, s, m, name)
 		}
 		if err := s.prepareFilesFolder(name); err != nil {

@@ -372,7 +372,7 @@ func (s *Store) flushObject(o *object, v view) error {
 		}
 		o.steps, o.log, o.removedLog, o.sizes = [4]int{}, nil, nil, tableSizes{}
 		o.mu.Lock()
-		o.held = v.generation() // set before writing, so that a retry does not wipe this attempt's data
+		o.held = v.edition() // set before writing, so that a retry does not wipe this attempt's data
 		o.mu.Unlock()
 	}
 	if !v.exists() {

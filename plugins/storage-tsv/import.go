@@ -21,8 +21,8 @@ import (
 // committed by syncing the object's row in objects.tsv, after which the folders are renamed into place.
 //
 // The marker file incoming/{id} exists from before the first write until after the last rename. At startup, the store finishes
-// a marked import if its row exists, and rolls the import back otherwise. The marker holds the sequence number and life of
-// the deleted or removed object that the import replaces; the imported row has the same life and a higher sequence number.
+// a marked import if its row exists, and rolls the import back otherwise. The marker holds the sequence number and removal count of
+// the deleted or removed object that the import replaces; the imported row has the same count and a higher sequence number.
 
 func (k kind) importDir(name id.Object) string { return k.folder() + "/.import-" + string(name) }
 
@@ -41,7 +41,7 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	in.before = s.objects.get(name)
 	if in.before != nil {
 		v := in.before.snapshot()
-		in.beforeInfo, in.tip.life = v.ObjectInfo, v.life
+		in.beforeInfo, in.tip.removals = v.ObjectInfo, v.removals
 	}
 	read := func() error { return archive.Read(r, in) }
 	// syncFiles follows awaitFlusher, because it also makes the removal of the previous object's folders durable.
@@ -146,7 +146,7 @@ func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
 	}
-	if err := in.write(importMarker(in.name), bytes.NewReader(appendInLife(nil, in.beforeInfo.Sequence, in.tip.life))); err != nil {
+	if err := in.write(importMarker(in.name), bytes.NewReader(appendWithRemovals(nil, in.beforeInfo.Sequence, in.tip.removals))); err != nil {
 		return err
 	}
 	if err := errors.Join(in.s.fs.SyncDir("incoming"), in.s.fs.SyncDir(".")); err != nil {

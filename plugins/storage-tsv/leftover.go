@@ -49,7 +49,7 @@ func (s *Store) dropLeftovers(o *object) error {
 // dropOrphans quarantines the folders that a new object finds tables in, before its first flush. The tables belong to no object, so neither
 // does the loss. The caller holds o.files.
 func (s *Store) dropOrphans(o *object) error {
-	for at := slot(0); at < allSlots && o.held == (generation{}); at++ {
+	for at := slot(0); at < allSlots && o.held == (edition{}); at++ {
 		name := o.slotTable(at).name
 		if there, _ := s.exists(name); !there { // the flush deals with a table that cannot be opened
 			continue

@@ -313,7 +313,7 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	m := merge{files: []*stateFile{above, &v.files[to]}}
 	if to == base {
 		m.forgotten = o.flushed.Forgotten // no older file exists that could resurrect a deleted key
-		m.pause = s.pauseMerge(o, v.generation())
+		m.pause = s.pauseMerge(o, v.edition())
 	}
 	if err := s.merge(name+".tmp", &m); err != nil {
 		return err
@@ -362,9 +362,9 @@ var errDeleted = errors.New("the object was deleted")
 //
 // The merge stops pausing once the object's own state.tsv is larger than a segment. Further flushes would keep growing that file, and the
 // next merge has to sort it in memory.
-func (s *Store) pauseMerge(o *object, of generation) func(written int64) error {
+func (s *Store) pauseMerge(o *object, of edition) func(written int64) error {
 	next := s.mergeStep
-	deleted := func() bool { return o.snapshot().generation() != of }
+	deleted := func() bool { return o.snapshot().edition() != of }
 	return func(written int64) error {
 		if written < next {
 			return nil

@@ -168,8 +168,8 @@ func (p *pager) prefix(oldest bool) string {
 	if oldest {
 		d = "o"
 	}
-	if p.v.life > 0 { // incarnations restart after a removal
-		d += strconv.FormatUint(p.v.life, 10) + "-"
+	if p.v.removals > 0 { // incarnations restart after a removal
+		d += strconv.FormatUint(p.v.removals, 10) + "-"
 	}
 	return d + strconv.FormatUint(p.v.Incarnation, 10) + "."
 }

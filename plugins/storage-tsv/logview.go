@@ -235,7 +235,7 @@ func (v *logView) open(i int) (*logFile, error) {
 // current reports whether the files still belong to the view's incarnation. The caller holds o.files.
 func (v *logView) current() bool {
 	now := v.o.snapshot()
-	return now.onDisk && now.generation() == v.generation()
+	return now.onDisk && now.edition() == v.edition()
 }
 
 // fileOf returns the index of the last file that starts before t, or -1 if there is none. The first entry at or after t

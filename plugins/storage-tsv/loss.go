@@ -27,10 +27,10 @@ var lossesTable = table{name: "losses.tsv", header: "object\tincarnation\tfile\t
 // maxNamed is the number of an object's losses that Losses describes.
 const maxNamed = 10
 
-// owner identifies the generation that a file belongs to. It is zero for the files that all objects share.
+// owner identifies the edition that a file belongs to. It is zero for the files that all objects share.
 type owner struct {
-	object     id.Object
-	generation generation
+	object  id.Object
+	edition edition
 }
 
 // loss describes the first damage that was found in a file.
@@ -73,7 +73,7 @@ func (l *losses) count(of owner) int {
 // missingCommits takes the place of a file name in the record of commits that the journal has lost.
 const missingCommits = "journal"
 
-// includeState reports whether a generation may have lost keys. The caller holds l.mu.
+// includeState reports whether an edition may have lost keys. The caller holds l.mu.
 func (l *losses) includeState(of owner) bool {
 	for file := range l.byOwner[of] {
 		if file == missingCommits || strings.HasPrefix(file, stateKind.folder()+"/") {
@@ -83,11 +83,11 @@ func (l *losses) includeState(of owner) bool {
 	return false
 }
 
-// lostState reports whether the generation in a view may have lost keys.
+// lostState reports whether the edition in a view may have lost keys.
 func (s *Store) lostState(v *view) bool {
 	s.losses.mu.Lock()
 	defer s.losses.mu.Unlock()
-	return s.losses.includeState(owner{v.Object, v.generation()})
+	return s.losses.includeState(owner{v.Object, v.edition()})
 }
 
 // keepAccepted drops the accepted losses of all files except those that are still unreadable.
@@ -140,12 +140,12 @@ func (s *Store) saveLosses() error {
 	return s.writeLosses()
 }
 
-// ended reports whether an object has been deleted or removed since the given generation.
+// ended reports whether an object has been deleted or removed since the given edition.
 func (s *Store) ended(of owner) bool {
-	return s.object(of.object).snapshot().generation().after(of.generation)
+	return s.object(of.object).snapshot().edition().after(of.edition)
 }
 
-// dropEndedLosses durably drops the records of the generations that have ended.
+// dropEndedLosses durably drops the records of the editions that have ended.
 func (s *Store) dropEndedLosses() error {
 	s.losses.mu.Lock()
 	for of := range s.losses.byOwner {
@@ -163,7 +163,7 @@ func (s *Store) writeLosses() error {
 			delete(s.losses.byOwner, of)
 			continue
 		}
-		incarnation := appendInLife(nil, of.generation.incarnation, of.generation.life)
+		incarnation := appendWithRemovals(nil, of.edition.incarnation, of.edition.removals)
 		for file, l := range files {
 			line := fmt.Appendf(nil, "%s\t%s\t%s\t%s\t%s\t%s",
 				of.object, incarnation, text.Append(nil, file), text.AppendTime(nil, l.time), l.status, text.Append(nil, l.what))
@@ -184,13 +184,13 @@ func (s *Store) readLosses() error {
 		return nil
 	}
 	return vfs.UnlessMissing(s.eachRow(t, false, func(r row) (bool, error) {
-		incarnation, life, ok1 := parseInLife(r.cols[1])
+		incarnation, removals, ok1 := parseWithRemovals(r.cols[1])
 		file, ok2 := text.Parse(r.cols[2])
 		found, ok3 := text.ParseTime(r.cols[3])
 		what, ok4 := text.Parse(r.cols[5])
 		ok := ok1 && ok2 && ok3 && ok4
 		if ok {
-			of := owner{id.Object(r.cols[0]), generation{life, incarnation}}
+			of := owner{id.Object(r.cols[0]), edition{removals, incarnation}}
 			s.losses.put(of, string(file), loss{found, lossStatus(r.cols[4]), string(what)})
 		}
 		return ok, nil

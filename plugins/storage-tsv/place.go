@@ -78,7 +78,7 @@ func (in *importer) commit() error {
 	s.objects.mu.Lock()
 	o.mu.Lock()
 	s.objects.setTip(o, in.tip)
-	o.held, o.own, o.flushed, o.log = in.tip.generation(), max(in.own, o.own), in.tip, nil
+	o.held, o.own, o.flushed, o.log = in.tip.edition(), max(in.own, o.own), in.tip, nil
 	o.mu.Unlock()
 	s.objects.mu.Unlock()
 	s.queues.unchecked.add(o)
@@ -144,8 +144,8 @@ func (s *Store) finishImports() error {
 		if err != nil {
 			return err
 		}
-		before, life, _ := parseInLife(marker) // 0 if the object did not exist
-		if o := s.objects.get(name); o == nil || o.tip.life < life || o.tip.Sequence <= before {
+		before, removals, _ := parseWithRemovals(marker) // 0 if the object did not exist
+		if o := s.objects.get(name); o == nil || o.tip.removals < removals || o.tip.Sequence <= before {
 			err = s.dropImport(name)
 			s.log.Warn("rolled back an interrupted import", "object", name, "error", err)
 		} else {

@@ -171,7 +171,7 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 }
 
 func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err error) {
-	of := o.snapshot().generation()
+	of := o.snapshot().edition()
 	list, err := s.versionLines(o, number+1, 1)
 	if err != nil {
 		return v, err
@@ -190,15 +190,15 @@ func (s *Store) readVersion(o *object, number uint64) (v storage.Version, err er
 	return v, errs.New(errs.NotFound, "", "Object %q has no version %d.", o.id, number)
 }
 
-// versionText reads a version's source in the given generation. On a hash mismatch, it returns errGone if the generation
+// versionText reads a version's source in the given edition. On a hash mismatch, it returns errGone if the edition
 // has ended; otherwise it reports the damage and returns errs.Corrupt.
-func (s *Store) versionText(o *object, of generation, v *storage.Version) ([]byte, error) {
+func (s *Store) versionText(o *object, of edition, v *storage.Version) ([]byte, error) {
 	name := versionPath(o, v.Number)
 	b, err := vfs.ReadAll(s.fs, name)
 	if err != nil || storage.Hash(b) == v.Hash {
 		return b, err
 	}
-	if o.snapshot().generation() != of { // wiped between the two reads
+	if o.snapshot().edition() != of { // wiped between the two reads
 		return nil, errGone
 	}
 	s.reportBadContent(o, versionKind, name, "it has an unexpected hash, "+storage.Hash(b))
@@ -339,7 +339,7 @@ type reader struct {
 
 // fileReader returns a reader for a file, starting at offset from. c is nil if the content is missing.
 func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (io.ReadCloser, error) {
-	of := owner{o.id, o.snapshot().generation()}
+	of := owner{o.id, o.snapshot().edition()}
 	r := &reader{s: s, object: o.id, f: c, at: from, size: g.Size, want: g.Hash, corrupt: func(why string) error {
 		s.reportBadContent(o, fileKind, o.filePath(g.Name), why)
 		s.noteLoss(of, o.filePath(g.Name), lostContent,

@@ -70,7 +70,7 @@ func (s *Store) forgetRemoved() error {
 	if len(s.flusher.removed) == 0 {
 		return nil
 	}
-	err := s.dropEndedLosses() // first, because a forgotten object starts again in life 0
+	err := s.dropEndedLosses() // first, because a forgotten object starts again without removals
 	if err == nil {
 		err = s.dropRemovedRows()
 	}

@@ -156,7 +156,7 @@ func (s *Store) shrink(o *object, at slot, size int64) error {
 	// A merge's new file would look like a leftover unless a row lists it. A touched object gets that row at the next checkpoint.
 	_, touched := s.flusher.touched[o]
 	unlisted := !touched && at > 0 && at <= slot(recent) && r.sizes[at-1] == 0 && o.sizes[at-1] > 0
-	if r.generation() == o.held && (r.sizes[at] > size || unlisted) {
+	if r.edition() == o.held && (r.sizes[at] > size || unlisted) {
 		copy(r.sizes[:recent], o.sizes[:]) // a merge has synced these files, which may hold the table's lines now
 		r.sizes[at] = min(o.row.sizes[at], size)
 		if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &r), 0)); err != nil {

@@ -82,7 +82,7 @@ func (r *replay) Missing(name string) error {
 
 // Apply marks a commit as pending unless it is known to be in the object's files already. Gaps in the sequence numbers
 // are allowed, because journal damage can cause them.
-func (r *replay) Apply(c *storage.Commit, life uint64) error {
+func (r *replay) Apply(c *storage.Commit, removals uint64) error {
 	s := r.s
 	if err := storage.CheckCommit(c); err != nil {
 		return err
@@ -94,17 +94,17 @@ func (r *replay) Apply(c *storage.Commit, life uint64) error {
 		}
 	}
 	r.boot = max(r.boot, namedBoot(c, s.station))
-	o, of := s.object(c.Object), generation{life, c.Incarnation}
+	o, of := s.object(c.Object), edition{removals, c.Incarnation}
 	g := staged{tip: o.tip}
-	if g.tip.generation().after(of) || life == g.tip.life && c.Sequence <= g.tip.Sequence {
+	if g.tip.edition().after(of) || removals == g.tip.removals && c.Sequence <= g.tip.Sequence {
 		return nil
 	}
-	removed := g.tip.life > 0 && !g.tip.exists()
+	removed := g.tip.removals > 0 && !g.tip.exists()
 	if g.tip.Sequence == 0 && !removed { // keep the files and the newest version of an object whose row was lost
-		o.held, g.tip.life, g.tip.Incarnation = of, life, c.Incarnation
+		o.held, g.tip.removals, g.tip.Incarnation = of, removals, c.Incarnation
 	}
-	if life > g.tip.life { // the removal was lost from the journal
-		g.tip.startLife(life)
+	if removals > g.tip.removals { // the removal was lost from the journal
+		g.tip.restart(removals)
 	}
 	if c.Sequence != g.tip.Sequence+1 {
 		s.log.Warn("commits are missing from the journal", "object", c.Object, "from", g.tip.Sequence+1, "to", c.Sequence-1)

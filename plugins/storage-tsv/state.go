@@ -342,7 +342,7 @@ func (s *Store) state(v *stateView, keys keyRange, pending bool) (run, error) {
 		}
 		r, err := t.run(keys, func(t *stateFile, at int64, line []byte, how text.Verdict) {
 			s.reportBadLine(t.name, t.f, at, line, how)
-			s.noteBadLine(owner{v.Object, v.generation()}, t.name, line)
+			s.noteBadLine(owner{v.Object, v.edition()}, t.name, line)
 		})
 		if err != nil {
 			return nil, err

@@ -218,7 +218,7 @@ func (s *Store) place(t objectRow) *object {
 	}
 	t.Object = o.id // shares the string
 	s.objects.setTip(o, t.tip)
-	o.flushed, o.held = t.tip, t.generation()
+	o.flushed, o.held = t.tip, t.edition()
 	o.row, o.sizes = t, t.sizes
 	s.observe(t.high)
 	return o
@@ -248,7 +248,7 @@ func (s *Store) rebuildFromFiles() error {
 			if !o.tip.exists() { // the folders of a removed object were gone before its row was written
 				s.log.Warn("row is missing from objects.tsv; rebuilding it from the object's files", "object", n)
 				info := storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}
-				o = s.place(objectRow{tip: tip{ObjectInfo: info, high: o.tip.high, life: o.tip.life}})
+				o = s.place(objectRow{tip: tip{ObjectInfo: info, high: o.tip.high, removals: o.tip.removals}})
 			}
 			if err := s.rebuildHead(o); isFileError(err) {
 				s.log.Error("cannot read the object's versions to rebuild its row", "object", n, "error", err)

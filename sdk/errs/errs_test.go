@@ -30,7 +30,7 @@ func TestKindsAreAppendOnly(t *testing.T) {
 	for k, want := range map[Kind]uint8{
 		Internal: 0, Invalid: 1, Forbidden: 2, NotFound: 3, MethodNotAllowed: 4, BodyTimeout: 5, Conflict: 6, Precondition: 7, TooLarge: 8,
 		Unsupported: 9, Range: 10, Source: 11, Refused: 12, Busy: 13, HeadersTooLarge: 14, Script: 15, Limit: 16, Peer: 17, Unavailable: 18,
-		Unknown: 19, Timeout: 20, Loop: 21, OutOfSequence: 22, StaleEpoch: 23, Corrupt: 24, Unauthorized: 25,
+		Unknown: 19, Timeout: 20, Loop: 21, OutOfSequence: 22, Fenced: 23, Corrupt: 24, Unauthorized: 25,
 	} {
 		if uint8(k) != want {
 			t.Errorf("kind %v = %d, want %d", k, k, want)

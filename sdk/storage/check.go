@@ -24,15 +24,15 @@ type Tip struct {
 }
 
 // Check returns an error if c cannot follow t. Pass true for failed if an earlier commit for the same object in the batch
-// was not stored. Call CheckCommit first, because CheckCommit's errors take precedence. Errors: errs.StaleEpoch,
+// was not stored. Call CheckCommit first, because CheckCommit's errors take precedence. Errors: errs.Fenced,
 // errs.OutOfSequence, errs.Invalid.
 func (t *Tip) Check(c *Commit, failed bool) error {
 	switch {
 	case c.Incarnation < t.Incarnation:
-		return errs.New(errs.StaleEpoch, "", "Object %q is in incarnation %d, but the commit is for incarnation %d.",
+		return errs.New(errs.Fenced, "", "Object %q is in incarnation %d, but the commit is for incarnation %d.",
 			c.Object, t.Incarnation, c.Incarnation)
 	case c.Incarnation == t.Incarnation && c.Position < t.Position:
-		return errs.New(errs.StaleEpoch, "", "Object %q is at position %d, but the commit is for position %d.",
+		return errs.New(errs.Fenced, "", "Object %q is at position %d, but the commit is for position %d.",
 			c.Object, t.Position, c.Position)
 	case failed:
 		return errs.New(errs.OutOfSequence, "", "An earlier commit to object %q was not stored.", c.Object)

@@ -87,7 +87,7 @@ func (r *Registry) tryToRestore(ctx context.Context) error {
 
 // restoredIn returns the generation in which a store was last restored.
 func restoredIn(items map[string]cluster.Item) uint64 {
-	generation, _ := valueOf[uint64](items[epochsKey])
+	generation, _ := valueOf[uint64](items[restoredKey])
 	return generation
 }
 
@@ -148,7 +148,7 @@ func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) 
 			put(key, item.Value)
 		}
 	}
-	put(epochsKey, mustMarshal(r.generation))
+	put(restoredKey, mustMarshal(r.generation))
 	return c, nil
 }
 

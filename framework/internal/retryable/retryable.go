@@ -14,6 +14,6 @@ func Read(err error) bool { return isAny(err, errs.Unavailable, errs.Unknown, er
 func Storage(err error) bool { return isAny(err, errs.Unavailable, errs.Unknown, errs.OutOfSequence) }
 
 // Run reports whether a job or a migration batch failed because of the station rather than the script. A timeout counts against the script.
-func Run(err error) bool { return Storage(err) || isAny(err, errs.Busy, errs.StaleEpoch) }
+func Run(err error) bool { return Storage(err) || isAny(err, errs.Busy, errs.Fenced) }
 
 func isAny(err error, kinds ...errs.Kind) bool { return slices.Contains(kinds, errs.KindOf(err)) }

@@ -45,9 +45,9 @@ func (j *Journal) readSegment(name string) ([]byte, error) {
 
 // Reader receives the contents of a journal during Replay.
 type Reader interface {
-	// Apply receives an intact commit and the life that was passed to Append. If Apply returns an error, the commit is treated
+	// Apply receives an intact commit and the removal count that was passed to Append. If Apply returns an error, the commit is treated
 	// as damaged.
-	Apply(c *storage.Commit, life uint64) error
+	Apply(c *storage.Commit, removals uint64) error
 	// Damage receives an unreadable part of a segment and that part's offset, and must save a copy. If Damage returns an
 	// error, Replay fails and the segment is kept.
 	Damage(name string, segment []byte, at int64, part []byte, why string) error
@@ -298,7 +298,7 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 		r.bad(name, data, at, data[at:end], "the commit's first line is missing or damaged")
 		return
 	}
-	var life uint64
+	var removals uint64
 	next := at + int64(len(first)) + 1
 	for line := range bytes.Lines(data[min(next, end):end]) {
 		here := next
@@ -310,7 +310,7 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 			r.bad(name, data, here, line, "the line does not belong to an intact commit")
 		default:
 			left--
-			if ok && !parsePart(c, &life, line) {
+			if ok && !parsePart(c, &removals, line) {
 				ok = false
 				r.bad(name, data, here, line,
 					fmt.Sprintf("the line is damaged, so commit %d of object %q was skipped", c.Sequence, c.Object))
@@ -320,7 +320,7 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 	if left > 0 {
 		r.bad(name, data, at, first, "the commit is incomplete")
 	} else if ok {
-		if err := r.to.Apply(c, life); err != nil {
+		if err := r.to.Apply(c, removals); err != nil {
 			r.bad(name, data, at, first, err.Error())
 		}
 	}

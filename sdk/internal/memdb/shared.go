@@ -32,30 +32,30 @@ func (d *Disk) OpenShared(name string) kv.SharedDB {
 	if d.shared[name] == nil {
 		d.shared[name] = &shared{tree: &btree.Map[string, []byte]{}}
 	}
-	return &session{shared: d.shared[name]}
+	return &client{shared: d.shared[name]}
 }
 
-// session implements kv.SharedDB.
-type session struct {
+// client implements kv.SharedDB.
+type client struct {
 	*shared
-	epoch uint64 // the epoch that this session acquired; guarded by mu
+	term uint64 // the term that this client acquired; guarded by mu
 }
 
-var errStale = errs.New(errs.StaleEpoch, "", "This session does not hold the lease.")
+var errStale = errs.New(errs.Fenced, "", "This client does not hold the lease.")
 
-// lease returns the lease with the given epoch, or nil. The caller holds s.mu.
-func (s *shared) lease(epoch uint64) *storage.Lease {
+// lease returns the lease with the given term, or nil. The caller holds s.mu.
+func (s *shared) lease(term uint64) *storage.Lease {
 	for i := range s.roster.Leases {
-		if l := &s.roster.Leases[i]; l.Epoch == epoch {
+		if l := &s.roster.Leases[i]; l.Term == term {
 			return l
 		}
 	}
 	return nil
 }
 
-// remove removes the lease with the given epoch. The caller holds s.mu.
-func (s *shared) remove(epoch uint64) {
-	s.roster.Leases = slices.DeleteFunc(s.roster.Leases, func(l storage.Lease) bool { return l.Epoch == epoch })
+// remove removes the lease with the given term. The caller holds s.mu.
+func (s *shared) remove(term uint64) {
+	s.roster.Leases = slices.DeleteFunc(s.roster.Leases, func(l storage.Lease) bool { return l.Term == term })
 }
 
 // sharedTx records the keys that a transaction changes, so that its commit keeps the concurrent changes to other keys.
@@ -74,22 +74,22 @@ func (t *sharedTx) Delete(key []byte) error {
 	return t.Tx.Delete(key)
 }
 
-func (s *session) snapshot() *Tx {
+func (s *client) snapshot() *Tx {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return &Tx{s.tree.Copy()}
 }
 
-func (s *session) View(f func(kv.Reader) error) error { return f(s.snapshot()) }
+func (s *client) View(f func(kv.Reader) error) error { return f(s.snapshot()) }
 
-func (s *session) Update(f func(kv.Writer) error) error {
+func (s *client) Update(f func(kv.Writer) error) error {
 	t := &sharedTx{Tx: s.snapshot()}
 	if err := f(t); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lease(s.epoch) == nil {
+	if s.lease(s.term) == nil {
 		return errStale
 	}
 	for _, key := range t.changed {
@@ -102,13 +102,13 @@ func (s *session) Update(f func(kv.Writer) error) error {
 	return nil
 }
 
-func (s *session) Peek(_ context.Context, key []byte) ([]byte, error) { return s.snapshot().Get(key) }
+func (s *client) Peek(_ context.Context, key []byte) ([]byte, error) { return s.snapshot().Get(key) }
 
-func (s *session) Close() error { return nil }
+func (s *client) Close() error { return nil }
 
-func (s *session) AcceptLosses(context.Context, id.Object) (int, error) { return 0, nil }
+func (s *client) AcceptLosses(context.Context, id.Object) (int, error) { return 0, nil }
 
-func (s *session) Roster(context.Context) (storage.Roster, error) {
+func (s *client) Roster(context.Context) (storage.Roster, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.roster
@@ -118,59 +118,59 @@ func (s *session) Roster(context.Context) (storage.Roster, error) {
 
 var errChanged = errs.New(errs.Conflict, "", "The leases have changed.")
 
-func (s *session) Acquire(_ context.Context, database string, c storage.Claim) (uint64, error) {
+func (s *client) Acquire(_ context.Context, database string, c storage.Claim) (uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, held := s.roster.Of(c.Station); held || database != "" && database != s.roster.Database {
 		return 0, errChanged
 	}
 	s.roster.Database = cmp.Or(s.roster.Database, rand.Text())
-	s.roster.Epoch++
-	s.epoch = s.roster.Epoch
-	s.roster.Leases = append(s.roster.Leases, storage.Lease{Claim: c, Epoch: s.epoch})
-	return s.epoch, nil
+	s.roster.Term++
+	s.term = s.roster.Term
+	s.roster.Leases = append(s.roster.Leases, storage.Lease{Claim: c, Term: s.term})
+	return s.term, nil
 }
 
-func (s *session) Own(_ context.Context, share storage.Share) error {
+func (s *client) Own(_ context.Context, share storage.Share) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lease(s.epoch) == nil {
+	if s.lease(s.term) == nil {
 		return errStale
 	}
 	for _, l := range s.roster.Leases {
 		for i, word := range l.Shards {
-			if l.Epoch != s.epoch && word&share.Shards[i] != 0 {
+			if l.Term != s.term && word&share.Shards[i] != 0 {
 				return errChanged
 			}
 		}
 	}
-	s.lease(s.epoch).Share = share
+	s.lease(s.term).Share = share
 	return nil
 }
 
-func (s *session) Revoke(_ context.Context, seen storage.Lease) error {
+func (s *client) Revoke(_ context.Context, seen storage.Lease) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.lease(seen.Epoch); l == nil || l.Renewals != seen.Renewals {
+	if l := s.lease(seen.Term); l == nil || l.Renewals != seen.Renewals {
 		return errChanged
 	}
-	s.remove(seen.Epoch)
+	s.remove(seen.Term)
 	return nil
 }
 
-func (s *session) Renew(context.Context) error {
+func (s *client) Renew(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.lease(s.epoch) == nil {
+	if s.lease(s.term) == nil {
 		return errStale
 	}
-	s.lease(s.epoch).Renewals++
+	s.lease(s.term).Renewals++
 	return nil
 }
 
-func (s *session) Release(context.Context) error {
+func (s *client) Release(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.remove(s.epoch)
+	s.remove(s.term)
 	return nil
 }

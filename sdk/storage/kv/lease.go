@@ -16,7 +16,7 @@ import (
 // SharedDB is a database that several stations open at the same time. Options.Open must return one if Info.Shared is set.
 //
 // The database stores the leases and follows the rules of storage.Leaser. Update must check the lease atomically with its writes. If the
-// lease is gone, Update or its Writer returns errs.StaleEpoch, and nothing is written. View may also return that error. Peek and the
+// lease is gone, Update or its Writer returns errs.Fenced, and nothing is written. View may also return that error. Peek and the
 // methods of storage.Leaser are called concurrently with View and Update, except that Acquire and Own never overlap an Update.
 //
 // The Store checks the shards. Different stations therefore never update the same live row, and their Updates need not be serialized.
@@ -40,7 +40,7 @@ func errNoLease() error {
 
 // lostLease reports whether a transaction failed because the store lost the lease. If so, it also disables further reads and writes.
 func (s *Store) lostLease(err error) bool {
-	if !s.o.Info.Shared || !errs.Is(err, errs.StaleEpoch) {
+	if !s.o.Info.Shared || !errs.Is(err, errs.Fenced) {
 		return false
 	}
 	if !s.unleased.Swap(true) {
@@ -84,33 +84,33 @@ func (s *Store) Roster(ctx context.Context) (roster storage.Roster, err error) {
 	return roster, err
 }
 
-// epochSpaces is the number of spaces that each epoch can allocate. A store gives up its lease once it has used half of them.
-const epochSpaces = 1 << 36
+// termSpaces is the number of spaces that each term can allocate. A store gives up its lease once it has used half of them.
+const termSpaces = 1 << 36
 
 // Acquire implements storage.Leaser. It also performs the startup work that Configure performs for an unshared database.
-func (s *Store) Acquire(ctx context.Context, database string, c storage.Claim) (epoch uint64, err error) {
+func (s *Store) Acquire(ctx context.Context, database string, c storage.Claim) (term uint64, err error) {
 	err = s.withLeaser(func(db SharedDB) error {
 		s.write.Lock()
 		defer s.write.Unlock()
-		epoch, err = db.Acquire(ctx, database, c)
+		term, err = db.Acquire(ctx, database, c)
 		if err != nil {
 			return err
 		}
-		if epoch >= math.MaxUint64/epochSpaces {
-			return errs.New(errs.Invalid, "", "The database has reached its limit of %d leases. Restore a backup into a new one.", epoch)
+		if term >= math.MaxUint64/termSpaces {
+			return errs.New(errs.Invalid, "", "The database has reached its limit of %d leases. Restore a backup into a new one.", term)
 		}
-		s.epoch.Store(epoch)
+		s.term.Store(term)
 		s.shards.Store(&storage.Shards{})
 		err := s.change(func(w Writer) error { return s.start(w, sharedPlace) })
 		s.unleased.Store(err != nil)
 		return err
 	})
-	return epoch, err
+	return term, err
 }
 
 // startShared completes start for a shared database.
 func (s *Store) startShared(r Reader) error {
-	s.meta[metaNext] = s.epoch.Load() * epochSpaces
+	s.meta[metaNext] = s.term.Load() * termSpaces
 	all := metaKey(metaHigh, "/")
 	return r.Range(all, after(all), false, func(_, v []byte) bool {
 		high, _ := text.ParseNumber(v) // the row's own station reports damage
@@ -156,11 +156,11 @@ func (s *Store) Revoke(ctx context.Context, seen storage.Lease) error {
 func (s *Store) Renew(ctx context.Context) error {
 	return s.withLeaser(func(db SharedDB) error {
 		if s.unleased.Load() {
-			return errs.New(errs.StaleEpoch, "", "The storage plugin no longer holds the lease.")
+			return errs.New(errs.Fenced, "", "The storage plugin no longer holds the lease.")
 		}
 		err := db.Renew(ctx)
 		switch {
-		case errs.Is(err, errs.StaleEpoch):
+		case errs.Is(err, errs.Fenced):
 			s.unleased.Store(true)
 		case err == nil && s.problem.Load() != nil:
 			s.sweeper.wake() // the database is back, so probe it now
@@ -177,15 +177,15 @@ func (s *Store) Release(ctx context.Context) error {
 	})
 }
 
-// marker returns the value of a garbage marker. It holds the epoch whose store may have pinned the space, and the time since when
+// marker returns the value of a garbage marker. It holds the term whose store may have pinned the space, and the time since when
 // readers can no longer find the space.
 func (s *Store) marker(since time.Time) []byte {
-	return fmt.Appendf(nil, "%d %d", s.epoch.Load(), since.Unix())
+	return fmt.Appendf(nil, "%d %d", s.term.Load(), since.Unix())
 }
 
 // sweepable returns a function that reports whether this store may remove the space with a given marker. Pins exist only in memory, so a
 // store removes only its own garbage, and waits for storage.ReadGrace unless it is alone. The owner of shard 0 also removes the garbage of
-// the epochs that have ended.
+// the terms that have ended.
 func (s *Store) sweepable() (func(marker []byte) bool, error) {
 	if !s.o.Info.Shared {
 		return func([]byte) bool { return true }, nil
@@ -196,13 +196,13 @@ func (s *Store) sweepable() (func(marker []byte) bool, error) {
 		s.sweeper.pausedUntil = time.Now().Add(sweepEvery / 2)
 	}
 	return func(marker []byte) bool {
-		var epoch uint64
+		var term uint64
 		var since int64
-		if _, err := fmt.Sscan(string(marker), &epoch, &since); err != nil {
+		if _, err := fmt.Sscan(string(marker), &term, &since); err != nil {
 			return alone
 		}
-		ended := epoch <= roster.Epoch && !slices.ContainsFunc(roster.Leases, func(l storage.Lease) bool { return l.Epoch == epoch })
-		responsible := epoch == s.epoch.Load() || ended && s.shards.Load().Has(0)
+		ended := term <= roster.Term && !slices.ContainsFunc(roster.Leases, func(l storage.Lease) bool { return l.Term == term })
+		responsible := term == s.term.Load() || ended && s.shards.Load().Has(0)
 		return responsible && (alone || time.Since(time.Unix(since, 0)) > storage.ReadGrace)
 	}, err
 }

@@ -24,17 +24,17 @@ const (
 	invalid       = errs.Invalid
 	notFound      = errs.NotFound
 	outOfSequence = errs.OutOfSequence
-	staleEpoch    = errs.StaleEpoch
+	fenced        = errs.Fenced
 	unavailable   = errs.Unavailable
 )
 
-// epochStart is the wall-clock time of the suite's first stamp.
-var epochStart = time.Date(2026, 3, 1, 12, 0, 0, 123456000, time.UTC)
+// startTime is the wall-clock time of the suite's first stamp.
+var startTime = time.Date(2026, 3, 1, 12, 0, 0, 123456000, time.UTC)
 
 // stamp returns a stamp that is later than all previous ones.
 func (s *subject) stamp() hlc.Stamp {
 	s.tick++
-	return hlc.Stamp{Time: hlc.At(epochStart) + hlc.Time(s.tick), Station: testStation}
+	return hlc.Stamp{Time: hlc.At(startTime) + hlc.Time(s.tick), Station: testStation}
 }
 
 // make returns a valid commit in incarnation 1 that writes the sequence number to the key "n" and to one log entry. The
@@ -57,7 +57,7 @@ func entry(boot, sequence uint64) storage.Entry {
 	levels := []storage.Level{storage.Debug, storage.Info, storage.Warning, storage.Error, storage.Critical}
 	return storage.Entry{
 		ID:      id.Entry{Station: testStation, Boot: boot, Sequence: sequence},
-		Time:    epochStart.Add(time.Duration(sequence) * time.Microsecond),
+		Time:    startTime.Add(time.Duration(sequence) * time.Microsecond),
 		Level:   levels[sequence%5],
 		Message: fmt.Sprintf("entry %d", sequence),
 		Fields:  fmt.Appendf(nil, `{"n":%d}`, sequence),
@@ -68,7 +68,7 @@ func entry(boot, sequence uint64) storage.Entry {
 func source(number uint64, text string) *storage.Version {
 	v := &storage.Version{
 		Number:  number,
-		Time:    epochStart,
+		Time:    startTime,
 		Author:  "ann",
 		Message: "change\tit\n",
 		Hash:    storage.Hash([]byte(text)),
@@ -131,13 +131,13 @@ func (s *subject) unset(key string) storage.StateChange {
 func (s *subject) put(name string, u storage.Upload) storage.FileChange {
 	return storage.FileChange{Upload: u.ID, File: storage.File{
 		Name: name, Type: "text/plain; charset=utf-8", Size: u.Size, Hash: u.Hash,
-		Time: epochStart.Add(789 * time.Nanosecond), Stamp: s.stamp(),
+		Time: startTime.Add(789 * time.Nanosecond), Stamp: s.stamp(),
 	}}
 }
 
 // remove returns a change that deletes a file.
 func (s *subject) remove(name string) storage.FileChange {
-	return storage.FileChange{File: storage.File{Name: name, Time: epochStart, Stamp: s.stamp(), Deleted: true}}
+	return storage.FileChange{File: storage.File{Name: name, Time: startTime, Stamp: s.stamp(), Deleted: true}}
 }
 
 // upload stages content for object "a" and verifies it by reading it back.

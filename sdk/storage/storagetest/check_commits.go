@@ -43,7 +43,7 @@ func checkRoundTrip(s *subject) {
 	for i, k := range awkward {
 		c.State = append(c.State, s.set(k, values[i%len(values)]))
 		c.Entries = append(c.Entries, storage.Entry{
-			ID: entry(1, uint64(i+2)).ID, Time: epochStart, Level: storage.Info, Message: k + "\xff",
+			ID: entry(1, uint64(i+2)).ID, Time: startTime, Level: storage.Info, Message: k + "\xff",
 		})
 	}
 	for i, name := range awkwardNames {
@@ -54,7 +54,7 @@ func checkRoundTrip(s *subject) {
 		c.Files = append(c.Files, f)
 	}
 	c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "other", Boot: 9, Sequence: 5},
-		Time:  epochStart.In(time.FixedZone("x", 3600)).Add(789 * time.Nanosecond),
+		Time:  startTime.In(time.FixedZone("x", 3600)).Add(789 * time.Nanosecond),
 		Level: storage.Error, Message: "", Fields: []byte("{\"a\\tb\":\n\"\\n\"}")})
 	c.RequestID, c.Source = "a\tb\nc", 7
 	s.must(c, s.make("a", 2, withVersion(2, "")))
@@ -123,14 +123,14 @@ func checkSequences(s *subject) {
 func checkIncarnations(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one"), withPosition(5)),
 		s.make("a", 2, withVersion(2, "two"), withPosition(5), withState(s.set("old", "1")), withFiles(s.put("f", s.upload("old")))))
-	s.rejected("commit with an older position", s.make("a", 3, withPosition(4)), staleEpoch)
-	s.rejected("commit that resets the position to 0", s.make("a", 3), staleEpoch)
+	s.rejected("commit with an older position", s.make("a", 3, withPosition(4)), fenced)
+	s.rejected("commit that resets the position to 0", s.make("a", 3), fenced)
 	s.rejected("new incarnation that restarts the sequence", s.make("a", 1, withIncarnation(2)), outOfSequence)
 	late := s.upload("made before the new incarnation")
 	cursor := s.logs(storage.LogsQuery{Object: "a", Limit: 1, WithCursors: true}).Cursors[0]
 	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions restart in each incarnation
 	s.verify("in a new incarnation")
-	s.rejected("commit to an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)
+	s.rejected("commit to an older incarnation", s.make("a", 4, withPosition(9)), fenced)
 	s.rejected("commit that reuses a version number from the older incarnation",
 		s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
 	_, err := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, Cursor: cursor})
@@ -141,7 +141,7 @@ func checkIncarnations(s *subject) {
 	s.kind("ReadFile from the older incarnation", err, notFound)
 	s.must(s.make("a", 4, withIncarnation(2), withPosition(2), withVersion(3, "three"), withFiles(s.put("g", late))))
 	s.verifyDurable()
-	s.rejected("commit with an older position after reopening", s.make("a", 5, withIncarnation(2), withPosition(1)), staleEpoch)
+	s.rejected("commit with an older position after reopening", s.make("a", 5, withIncarnation(2), withPosition(1)), fenced)
 
 	// Start two more incarnations in one batch. The second incarnation has source versions again.
 	s.must(s.make("a", 5, withIncarnation(3), withFiles(s.put("f", s.upload("3")))),

@@ -8,7 +8,7 @@ import (
 )
 
 // soon is the due time that the suite uses.
-var soon = uint64(epochStart.UnixMicro())
+var soon = uint64(startTime.UnixMicro())
 
 // checkDue checks that an object's due time is that of its last commit, across incarnations and restarts. An imported
 // object's due time is storage.Held until its first commit.

@@ -159,7 +159,7 @@ func checkRemove(s *subject) {
 		s.rejected("removal with "+what, c, invalid)
 	}
 	s.rejected("removal with the wrong sequence number", removal(3), outOfSequence)
-	s.rejected("removal from an earlier incarnation", s.make("a", 2, withRemove), staleEpoch)
+	s.rejected("removal from an earlier incarnation", s.make("a", 2, withRemove), fenced)
 	last := removal(2)
 	s.must(last)
 	s.verifyRemoved("after the removal")

@@ -139,7 +139,7 @@ func span(a, b uint64) (list []uint64) {
 	return list
 }
 
-func second(n int) time.Time { return epochStart.Add(time.Duration(n) * time.Second) }
+func second(n int) time.Time { return startTime.Add(time.Duration(n) * time.Second) }
 
 // checkLogQueries filters entries by time, text, field and level. Entries 3 and 6 arrive late, so time filters use the
 // time of the newest entry before them.

@@ -170,7 +170,7 @@ func checkBoots(s *subject) {
 	}
 	c := s.make("a", 1, withEntries(entry(first, 3), entry(first, 2), entry(40, 91)), withFiles(s.put("f", s.upload(""))))
 	c.Entries = append(c.Entries, storage.Entry{
-		ID: id.Entry{Station: "elsewhere", Boot: first, Sequence: 90}, Time: epochStart, Level: storage.Info,
+		ID: id.Entry{Station: "elsewhere", Boot: first, Sequence: 90}, Time: startTime, Level: storage.Info,
 	})
 	c.State[0].Stamp.Time += 7 << 16 // a change from another station, stamped later than the commit
 	high := c.State[0].Stamp.Time

@@ -178,7 +178,7 @@ func (f *follower) streamError(data string) error {
 // seen remembers the most recently printed entries, to suppress duplicates.
 type seen struct{ before, now map[string]bool }
 
-// seenLimit is the number of entries in each of seen's two generations.
+// seenLimit is the number of entries in each of seen's two sets.
 const seenLimit = 100_000
 
 // add records an entry and reports whether it is new.

@@ -40,8 +40,8 @@ func checkFrozenWriter(s *subject) {
 		s.Errorf("an Update that began before a takeover succeeded after it")
 	}
 	err = s.try(rows{"late": "2"}, nil, func(kv.Writer) error { return nil })
-	if !errs.Is(err, errs.StaleEpoch) {
-		s.Errorf("Update after a takeover: got %v, want errs.StaleEpoch", err)
+	if !errs.Is(err, errs.Fenced) {
+		s.Errorf("Update after a takeover: got %v, want errs.Fenced", err)
 	}
 	if err := next.Update(func(w kv.Writer) error { return w.Put([]byte("next"), []byte("3")) }); err != nil {
 		s.Errorf("Update by the new holder: %v", err)
