@@ -1,7 +1,6 @@
 package kernel
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -262,7 +261,7 @@ func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix s
 	}
 	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) (err error) {
 		rows.Rows, _, err = index.Snapshot(prefix)
-		return cmp.Or(err, index.CheckIntact())
+		return err
 	})
 	return rows, err
 }
