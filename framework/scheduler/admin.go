@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -89,10 +90,15 @@ func (a *Admin) DisabledReason() string {
 	return ""
 }
 
+// checkActive returns an error unless an object is in service or has undelivered messages.
+func (a *Admin) checkActive(ctx context.Context, object id.Object) error {
+	return a.Queue.unlessSending(ctx, object, a.InService(object))
+}
+
 // ObjectJobs lists the jobs of an object that runs on this station. The jobs are read from storage, so ObjectJobs works
 // even if calls to the object hang.
 func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, error) {
-	if err := a.InService(object); err != nil {
+	if err := a.checkActive(ctx, object); err != nil {
 		return JobList{}, err
 	}
 	info, err := a.Queue.Kernel.Info(ctx, object)
@@ -161,11 +167,12 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 	if err != nil {
 		return l, err
 	}
-	if stopped := a.InService(info.Object); stopped != nil {
-		l.State, l.Reason, l.Next = JobsStopped, errs.From(stopped).Text(), time.Time{}
-	} else if info.Due == storage.Held {
+	if info.Due == storage.Held && a.checkActive(ctx, info.Object) == nil {
 		l.State, l.Reason, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
 		l.CopyOf, err = a.originalOf(ctx, info.Object)
+	} else if a.InService(info.Object) != nil {
+		l.State, l.Next = JobsStopped, time.Time{}
+		l.Reason = strings.TrimSpace("The object is out of service, so it only delivers the messages that it has sent. " + l.Reason)
 	}
 	if l.CopyOf != "" {
 		l.Reason = fmt.Sprintf(

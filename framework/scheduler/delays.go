@@ -41,7 +41,7 @@ func (a *Admin) MeasureDelays(ctx context.Context, log *slog.Logger) {
 			if time.Now().After(end) || a.DisabledReason() != "" {
 				break
 			}
-			if a.Elsewhere(due.object) != "" || a.InService(due.object) != nil {
+			if a.Elsewhere(due.object) != "" || a.checkActive(ctx, due.object) != nil {
 				continue
 			}
 			d, err := a.delayOf(ctx, due.object)

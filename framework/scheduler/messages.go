@@ -38,7 +38,7 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 	if ctx.Err() != nil { // the station is stopping, which does not use up an attempt
 		result.Error = ""
 	}
-	err := s.Kernel.UpdateJobs(context.WithoutCancel(ctx), object, func(_ context.Context, tx kernel.Tx) error {
+	err := s.updateJobs(context.WithoutCancel(ctx), object, func(_ context.Context, tx kernel.Tx) error {
 		return recordBatch(tx, j, b.Messages[:result.Applied], result, now.RequestID)
 	})
 	if err != nil { // the job is due again after deliveryTime, and the receiver skips the messages that it has applied
@@ -107,10 +107,11 @@ func firstMessages(state *memtable.State, j *jobs.Job) (first []messages.Message
 
 // snapshot returns a copy of an object's durable state.
 func (q Queue) snapshot(ctx context.Context, object id.Object) (state *memtable.State, err error) {
-	err = q.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) error {
+	read := func(_ context.Context, tx kernel.Tx) error {
 		state = tx.State()
 		return nil
-	})
+	}
+	err = q.orOutOfService(ctx, object, read, q.Kernel.View(ctx, object, read))
 	return state, err
 }
 
@@ -199,7 +200,7 @@ func (a *Admin) DiscardMessages(ctx context.Context, order JobOrder, all bool) (
 
 // discard discards up to limit messages from the start of a queue, in one commit. Delivery continues with the next message.
 func (q Queue) discard(ctx context.Context, order JobOrder, limit int) (discarded, left int, err error) {
-	err = q.Kernel.Update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {
+	err = q.update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {
 		j, err := findJob(tx.Jobs(), order)
 		if err != nil {
 			return err

@@ -70,7 +70,7 @@ func (f *instanceScan) continueRound(ctx context.Context, a *Admin, end time.Tim
 // check updates the entry of one instance.
 func (f *instanceScan) check(ctx context.Context, a *Admin, o *storage.ObjectInfo) error {
 	p := f.watched[o.Object]
-	if o.Due == 0 || a.Elsewhere(o.Object) != "" || a.InService(o.Object) != nil {
+	if o.Due == 0 || a.Elsewhere(o.Object) != "" || a.checkActive(ctx, o.Object) != nil {
 		p = Problems{}
 	} else if p.incarnation != o.Incarnation || p.sequence != o.Sequence {
 		var err error

@@ -100,6 +100,26 @@ func TestTenantsAcrossHomes(t *testing.T) {
 	c.want("GET", "/api/cluster/conflicts", "", `"conflicts":[]`)
 }
 
+// TestPrunedSenderFailsOver checks that another station delivers the messages of an object and an instance that are out of service.
+func TestPrunedSenderFailsOver(t *testing.T) {
+	t.Parallel()
+	c := saas{stationtest.NewCluster(t, 3), t.TempDir()}
+	const send = `function POST() state.set("sent", true) objects.send("ledger", "book") end`
+	c.run(`mkdir scripts && echo 'function book() error("a bug") end' >scripts/ledger.lua && echo '` + send + `' >scripts/shop.lua && ` +
+		`echo 'object.instances = { max = 3 } ` + send + `' >scripts/cart.lua && station deploy --yes`)
+	c.Move(t, "ledger", c.Members[0])
+	for _, name := range []string{"shop", "cart:a"} {
+		script, _, _ := strings.Cut(name, ":")
+		c.Move(t, script, c.Members[2])
+		c.want("POST", "/objects/"+name, "", "20")
+		c.AwaitEqual(t, name)
+	}
+	c.run("rm scripts/shop.lua scripts/cart.lua && station deploy --prune --yes")
+	c.Members[2].Kill()
+	c.SaveSource(t, c.Members[0], "ledger", `function book() state.incr("booked") end`)
+	c.await("/api/objects/ledger/state", `"booked":2`)
+}
+
 // TestInstancesOutliveFailover kills the home of a script with instances, and changes them before it returns and runs them again.
 func TestInstancesOutliveFailover(t *testing.T) {
 	t.Parallel()
