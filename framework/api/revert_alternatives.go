@@ -32,11 +32,14 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 		path := "history/" + operation + "?" + q.Encode()
 		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command(operation, q), Path: path})
 	}
+	operation := "undo"
+	if !r.At.IsZero() {
+		operation = "restore"
+	}
+	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.NeedsForce && !k.Messages }) {
+		add(operation, with("force", "true"), "Go back past the migration anyway", "The listed keys may end up in the wrong format.")
+	}
 	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.Messages }) {
-		operation := "undo"
-		if !r.At.IsZero() {
-			operation = "restore"
-		}
 		add(operation, with("force", "true"), "Revert this object anyway", "The other objects keep their side of each message.")
 		if len(plan.Conflicts) == 1 {
 			return all
@@ -93,7 +96,7 @@ func recordPrefixes(keys []revert.Key) (prefixes []string) {
 
 // command returns the command line that is equivalent to an operation's query.
 func (r *revertRequest) command(operation string, query url.Values) string {
-	words := []string{"station", operation, string(r.object)}
+	words := []string{"station", operation, apitypes.ShellQuote(string(r.object))}
 	for _, name := range selectionParams {
 		flag := "--" + strings.ReplaceAll(strings.TrimSuffix(name, "_id"), "_", "-")
 		for _, value := range query[name] {

@@ -129,6 +129,4 @@ func halfDone(what string, cause error) (Outcome, error) {
 }
 
 // RestoresMarkers reports whether the plan changes any migration markers.
-func (p *Plan) RestoresMarkers() bool {
-	return slices.ContainsFunc(p.Migrations, func(m Migration) bool { return m.Restored })
-}
+func (p *Plan) RestoresMarkers() bool { return len(p.Migrations) > 0 }

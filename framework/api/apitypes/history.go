@@ -48,9 +48,9 @@ type RevertPlan struct {
 	Changes   []RevertedKey `json:"changes"`
 	Conflicts []RevertedKey `json:"conflicts"`
 
-	Migrations  []CrossedMigration `json:"migrations,omitzero"`
-	CodeVersion uint64             `json:"code_version,omitzero"` // with_code: the version to roll back to, unless its code is live
-	Warnings    []RevertWarning    `json:"warnings"`              // show all of them before asking for confirmation
+	Migrations  []string        `json:"migrations,omitzero"`   // the migrations whose markers are restored
+	CodeVersion uint64          `json:"code_version,omitzero"` // with_code: the version to roll back to, unless its code is live
+	Warnings    []RevertWarning `json:"warnings"`              // show all of them before asking for confirmation
 }
 
 // RevertedKey is a key that an undo or a restore either changes or is unable to change.
@@ -63,12 +63,6 @@ type RevertedKey struct {
 
 	LaterRequests []string `json:"later_requests,omitzero"` // the first few requests whose changes cause the conflict
 	Messages      bool     `json:"messages,omitzero"`       // the changes sent or applied messages; "force" overrides this conflict
-}
-
-// CrossedMigration is a migration that ran during or after the reverted changes.
-type CrossedMigration struct {
-	Name     string `json:"name"`
-	Restored bool   `json:"restored"` // its marker is restored together with the data
 }
 
 // RevertWarning describes how the result of an undo or a restore might differ from what the user expects.

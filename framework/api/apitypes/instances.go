@@ -24,7 +24,25 @@ type InstancesVisited struct {
 	RequestID   string            `json:"request_id,omitzero"`   // for an undo, the request ID of its changes in every instance
 	DeletedKeys int               `json:"deleted_keys,omitzero"` // for an undo, the number of keys that it deletes
 	Skipped     int               `json:"skipped,omitzero"`      // for an undo, the number of conflicts that it skips
+	Warnings    CountedWarnings   `json:"warnings,omitzero"`     // for an undo
+	Reverse     string            `json:"reverse,omitzero"`      // for an undo, the command that reverses it
 	NextCursor  string            `json:"next_cursor,omitzero"`
+}
+
+// CountedWarnings holds the warnings of many instances, by RevertWarning.Code.
+type CountedWarnings map[string]CountedWarning
+
+// CountedWarning is the number of warnings with one code, and an example.
+type CountedWarning struct {
+	Count    int       `json:"count"`
+	ObjectID id.Object `json:"object_id"`
+	Message  string    `json:"message"`
+}
+
+// Add counts w together with the earlier warnings that have the given code.
+func (all CountedWarnings) Add(code string, w CountedWarning) {
+	w.Count += all[code].Count
+	all[code] = w
 }
 
 // RefusedInstance is an instance for which an operation failed.

@@ -28,6 +28,7 @@ type data struct {
 	erased  map[string]int       // the commit that last erased each key
 	lost    []change             // removed from the history by erasures
 	commits int
+	marked  []int // the commits that changed a migration's marker
 	imports []int // the number of commits at each import
 	moments []moment
 
@@ -227,9 +228,22 @@ func (d *data) migrate() bool {
 				}
 			}
 			d.commit(author{RequestID: "migration." + name, Version: d.version}, edits...)
+			d.markCommit()
 		}
 	}
 	return true
+}
+
+// markCommit records that the latest commit changed a migration's marker.
+func (d *data) markCommit() { d.marked = append(slices.Clip(d.marked), d.commits) }
+
+// revertsMigration reports whether reverting a key's selected changes, which results in the given value, reverts a migration's write.
+func (d *data) revertsMigration(key string, value any, selects func(change) bool) bool {
+	all := d.changes(key)
+	first := slices.IndexFunc(all, selects)
+	return first >= 0 && slices.ContainsFunc(all[first:], func(c change) bool {
+		return slices.Contains(d.marked, c.commit) && overlap(change{Before: d.permanent(key), After: value}, c, "")
+	})
 }
 
 // canRun reports whether a script's migrations succeed on the data.

@@ -206,7 +206,8 @@ func (m *model) undoChanges() {
 	chosen, s := pickRecent(m, m.history), m.randomScope()
 	query, selects := "undo?request_id="+chosen.RequestID, func(c change) bool { return c.RequestID == chosen.RequestID }
 	if chosen.Version != 0 && m.oneIn(2) {
-		query, selects = fmt.Sprint("undo?version=", chosen.Version), func(c change) bool { return c.Version == chosen.Version }
+		query = fmt.Sprint("undo?version=", chosen.Version)
+		selects = func(c change) bool { return c.Version == chosen.Version && !slices.Contains(m.marked, c.commit) }
 	}
 	if !slices.ContainsFunc(m.history, func(c change) bool { return selects(c) && strings.HasPrefix(c.Key, s.prefix) }) {
 		m.wantCode("no_such_changes", http.MethodPost, m.path("/history/"+query+s.query()), nil)
@@ -217,7 +218,10 @@ func (m *model) undoChanges() {
 		return
 	}
 	before := maps.Clone(m.values)
-	done := m.revertKeys(query, s, func(key string) (any, bool) { return m.undoneValue(key, s.field, selects) })
+	done := m.revertKeys(query, s, func(key string) (any, bool) {
+		value, conflict := m.undoneValue(key, s.field, selects)
+		return value, conflict || m.revertsMigration(key, value, selects)
+	})
 	if done.Changed > 0 && m.oneIn(3) {
 		m.reverse(done, s, before)
 	}
@@ -247,7 +251,7 @@ func (m *model) restoreState() {
 		return
 	}
 	done := m.restoreTo(to, s, withCode)
-	crossed := slices.ContainsFunc(done.Migrations, func(c apitypes.CrossedMigration) bool { return c.Restored })
+	crossed := len(done.Migrations) > 0
 	switch {
 	case !m.oneIn(3):
 	case crossed, done.Changed > 0 && s == scope{}:
@@ -268,11 +272,17 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	if withCode {
 		query += "&with_code=true"
 	}
-	done := m.revertKeys(query, s, func(key string) (any, bool) { return m.restoredValue(key, s.field, to) })
+	done := m.revertKeys(query, s, func(key string) (any, bool) {
+		value, conflict := m.restoredValue(key, s.field, to)
+		return value, conflict || s != scope{} && m.revertsMigration(key, value, func(c change) bool { return c.commit > to.commits })
+	})
 	runsAgain := false
 	if s == (scope{}) && !maps.Equal(m.batches, to.batches) {
 		for name, n := range m.batches {
 			runsAgain = runsAgain || to.batches[name] < n
+		}
+		if done.Changed > 0 {
+			m.markCommit()
 		}
 		m.batches = maps.Clone(to.batches)
 		m.endStream()
@@ -310,7 +320,7 @@ func (m *model) revertKeys(query string, s scope, outcome func(key string) (valu
 			edits = append(edits, edit{Key: key, Value: value})
 		}
 	}
-	query += s.query()
+	query += s.query() + "&force=true" // the unit tests in package revert cover what needs force
 	if len(want) > 0 {
 		m.wantCode("revert_conflict", http.MethodPost, m.path("/history/"+query), nil)
 		if strings.HasPrefix(query, "undo") && s.prefix == "" {

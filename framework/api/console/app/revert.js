@@ -51,7 +51,7 @@ function Narrow({ kind, selection, onEdit, onSubmit }) {
     ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
     ${kind === 'restore' && can('deploy') && checkbox('with_code', 'Roll back the script')}
     ${checkbox('skip_conflicts', 'Skip conflicts')}
-    ${selection.force && checkbox('force', 'Revert despite messages')}
+    ${selection.force && checkbox('force', 'Revert despite messages and migrations')}
     <button>Preview</button>
   </form>`;
 }
@@ -119,7 +119,7 @@ function Preview({ id, kind, selection, onDone }) {
       if (hasConflicts) setAt({ cursors: [], preview: plan.preview }); // shows the new conflicts
     });
   };
-  const hasWork = !plan.refused && (plan.changed > 0 || plan.code_version || plan.migrations?.some(m => m.restored));
+  const hasWork = !plan.refused && (plan.changed > 0 || plan.code_version || plan.migrations?.length > 0);
   const refusal = `This ${kind} is refused because of ${conflictsTitle(plan)}. Nothing was changed. You can try one of these instead:`;
   const status = plan.refused ? refusal : hasWork ? 'This is a preview.' : 'There is nothing to change.';
   const changes = count(plan.changed, 'key') + (plan.deleted ? ` (${number(plan.deleted)} deleted)` : '');
