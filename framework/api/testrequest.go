@@ -8,7 +8,6 @@ import (
 	"net/netip"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/observe"
@@ -26,17 +25,17 @@ var (
 )
 
 // ServeTest implements scripttest.ServeFunc. It uses the same handler as for real requests, but with components that can access only the
-// object under test. Visitor requests go through the public listener, and operator requests go through the operator listener.
+// test's own station. Visitor requests go through the public listener, and operator requests go through the operator listener.
 func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestResponse {
 	scripts := sources.Isolated(site.Object, site.VM)
 	c := newComponents(Parts{
-		Kernel:    &kernel.Dispatcher{Options: kernel.Options{Limits: site.Limits}}, // only the limits are read
+		Kernel:    site.Dispatcher,
 		Sources:   scripts,
 		Views:     observe.NewViews(observe.Options{Redaction: scripts.Access.Redaction}),
 		Cluster:   &membership.Standalone{},
 		Listeners: events.NewQuota(events.DefaultLimits()),
 	})
-	c.runner, c.files, c.verifier = site, site, noTokens{}
+	c.runner, c.files, c.verifier = site, site.Storage, noTokens{}
 	a := newShared(r.Context(), slog.New(slog.DiscardHandler), site.Station, c.Parts)
 	a.endless = r.Context() // a call ends with its test
 	client := testOperator
@@ -52,7 +51,7 @@ func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestR
 		NoCompression:  true, // a test checks what the script returned
 	}}
 	// The buffer does not support flushing, which makes an event stream end after its start event. It needs no size limit of its own
-	// because the test's file size limit already bounds the body.
+	// because scripttest.MaxWritten already bounds the body.
 	w := &responseBuffer{header: http.Header{}, limit: math.MaxInt}
 	f := frontend{l, c}
 	f.ServeHTTP(w, r)

@@ -2,6 +2,7 @@ package kernel_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"log/slog"
 	"runtime"
 	"strings"
@@ -53,5 +54,44 @@ func TestFailureWithLongPassword(t *testing.T) {
 	allocated := after.TotalAlloc - before.TotalAlloc
 	if allocated > uint64(len(password))/2 {
 		t.Errorf("a failure with a password of %d bytes allocated %d bytes", len(password), allocated)
+	}
+}
+
+// TestFailureLogHasLocation checks that the log records where a script failed, even for fail(), whose response does not
+// include the location.
+func TestFailureLogHasLocation(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "a", `local function refuse()
+  fail(409, "no_way", "not today")
+end
+function GET() refuse() end
+function PUT() error("broken") end`)
+	for i, c := range []struct {
+		method, level, message, code string
+		line                         int
+		frames                       []string
+	}{
+		{"GET", "WARNING", "not today", "no_way", 2, []string{"script.lua:2:", "script.lua:4:"}},
+		{"PUT", "ERROR", "script.lua:5: broken", "script_failed", 5, []string{"script.lua:5:"}},
+	} {
+		if _, err := s.call("a", c.method); err == nil {
+			t.Fatalf("%s succeeded", c.method)
+		}
+		e := s.logs(t, "a")[i]
+		var f struct {
+			Code, Traceback string
+			Line            int
+		}
+		if err := json.Unmarshal(e.Fields, &f); err != nil {
+			t.Fatal(err)
+		}
+		if string(e.Level) != c.level || e.Message != c.message || f.Code != c.code || f.Line != c.line {
+			t.Errorf("%s: the log has %s %q with %s", c.method, e.Level, e.Message, e.Fields)
+		}
+		for _, frame := range c.frames {
+			if !strings.Contains(f.Traceback, frame) {
+				t.Errorf("%s: traceback %q does not contain %s", c.method, f.Traceback, frame)
+			}
+		}
 	}
 }

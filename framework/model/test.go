@@ -5,38 +5,45 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// Test holds the data shared by a script's test function and the calls that it triggers. The function and its calls all run on one
-// goroutine.
+// Test holds the data shared by a script's test function and the calls that it triggers. Only one of them runs at a time.
 type Test struct {
-	Station TestStation
-	Ahead   time.Duration // how far test.advance has moved the clock
-	JobTime time.Time     // while test.advance runs a job, the time at which the clock is stopped; otherwise zero
-
-	Counters any // the script runtime's attempt counters, which a test must not share with real calls
-
-	// Answer passes an object's outgoing request to the test's mock function. The script runtime sets Answer when the test function starts.
-	// An error means that the test has already failed, and it aborts the call.
-	Answer func(from Object, r *outgoing.Request) (outgoing.Response, error)
+	Station  TestStation
+	Script   TestScript // set by the script runtime when the test function starts
+	Counters any        // the script runtime's attempt counters, which a test must not share with real calls
 }
 
-// TestStation holds the in-memory objects of one test.
+// TestStation is the station on which one test runs. Commit, Serve, Call and Advance commit the test function's changes first.
 type TestStation interface {
+	// Commit makes the test function's changes take effect, unless another call is running.
+	Commit(ctx context.Context) error
 	// Serve returns the response to an HTTP request for the site of the object under test. An error fails the test.
 	Serve(r *http.Request, visitor bool) (TestResponse, error)
-
-	// Call runs a call in its own VM and transaction.
+	// Call runs a call.
 	Call(ctx context.Context, c Call) (Result, error)
-
-	// NextJob removes and returns the earliest job, across all objects, that is due at or before the given time.
-	NextJob(until time.Time) (TestJob, bool)
-
-	// Now returns the test's simulated time, which determines which keys have expired. It changes only when SetNow is called.
+	// Advance moves the clock forward and runs the jobs that become due. It stops at the first one that fails.
+	Advance(ctx context.Context, d time.Duration) error
+	// Fetch passes a call's outgoing request to TestScript.Answer. An error fails the test.
+	Fetch(r *outgoing.Request) (outgoing.Response, error)
+	// Events returns the committed events of the object under test, oldest first.
+	Events() []events.Event
+	// Now returns the time on the test's clock.
 	Now() time.Time
-	SetNow(t time.Time)
+}
+
+// TestScript runs code in the VM of a test function while that function waits for its TestStation.
+type TestScript interface {
+	// Answer passes a request to the test's mock function.
+	Answer(r *outgoing.Request) (outgoing.Response, error)
+	// Mail passes an email to the test's mock function.
+	Mail(m *outgoing.Mail) error
+	// RunJob calls the function for a job or a message of the object under test.
+	RunJob(c Call) error
+	// AfterJob charges the test for a job, and calls the close functions of the sockets that have ended.
+	AfterJob() error
 }
 
 // TestResponse is the response to a test's HTTP request.
@@ -45,11 +52,4 @@ type TestResponse struct {
 	Header http.Header
 	Body   []byte
 	Opened *Call // the call that accepted a WebSocket, or nil; its Listener is subscribed, and Body is the start value
-}
-
-// TestJob is a job that is due in a test.
-type TestJob struct {
-	jobs.Job
-	Call  Call   // the call that runs the job's function, or that applies the next message of a delivery job
-	Owner Object // the object that scheduled the job
 }

@@ -39,17 +39,19 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 		result.Error = ""
 	}
 	err := s.updateJobs(context.WithoutCancel(ctx), object, func(_ context.Context, tx kernel.Tx) error {
-		return recordBatch(tx, j, b.Messages[:result.Applied], result, now.RequestID)
+		return s.recordBatch(tx, j, b.Messages[:result.Applied], result, now.RequestID)
 	})
 	if err != nil { // the job is due again after deliveryTime, and the receiver skips the messages that it has applied
 		s.Log.Debug("cannot record a delivery of messages", "object", object, "job", j.Name, "error", err)
 	}
 	s.runs.finish(now, true, cmp.Or(result.err(), err))
-	timeutil.Sleep(ctx, batchInterval-time.Since(began))
+	if !s.Unthrottled {
+		timeutil.Sleep(ctx, batchInterval-time.Since(began))
+	}
 }
 
 // recordBatch removes the applied messages from a job's queue, and updates or removes the job.
-func recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result outcome, requestID string) error {
+func (s *Scheduler) recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result outcome, requestID string) error {
 	var keys []string
 	for i := range applied {
 		keys = append(keys, applied[i].Key())
@@ -59,7 +61,7 @@ func recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result o
 		return nil
 	}
 	tx.DeleteJob(j.Key())
-	before, after := *j, afterBatch(*j, result)
+	before, after := *j, afterBatch(*j, s.Kernel.Now(), result)
 	if !empty {
 		tx.PutJob(after)
 	}
@@ -78,7 +80,7 @@ func recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Message, result o
 
 // firstMessages returns the next batch of a job's queue. If the first message must not be delivered, the batch is empty and refusal
 // explains why.
-func firstMessages(state *memtable.State, j *jobs.Job) (first []messages.Message, refusal string) {
+func firstMessages(state *memtable.State, j *jobs.Job, now time.Time) (first []messages.Message, refusal string) {
 	limit, size := maxBatch, 0
 	if j.Killed > 0 || j.Delivery.Singly > 0 {
 		limit = 1
@@ -88,7 +90,7 @@ func firstMessages(state *memtable.State, j *jobs.Job) (first []messages.Message
 		switch {
 		case !ok:
 			refusal = "The first message is unreadable. Cancel the job to discard that message."
-		case time.Since(m.Sent) > messages.MaxAge && m.Sent.After(j.Delivery.Approved):
+		case now.Sub(m.Sent) > messages.MaxAge && m.Sent.After(j.Delivery.Approved):
 			refusal = fmt.Sprintf("The message %q was sent on %s, so its receiver may no longer know whether it was applied. "+
 				"Retry the job to deliver the message, or cancel the job to discard it.", m.Run, m.Sent.UTC().Format(time.DateOnly))
 		default:
@@ -123,7 +125,7 @@ func (s *Scheduler) runBatch(ctx context.Context, j *jobs.Job, b *batch) outcome
 		return failure(err)
 	}
 	var refusal string
-	b.Messages, refusal = firstMessages(state, j)
+	b.Messages, refusal = firstMessages(state, j, s.Kernel.Now())
 	if len(b.Messages) == 0 {
 		return outcome{Error: refusal, permanent: true}
 	}
@@ -146,8 +148,7 @@ func (s *Scheduler) runBatch(ctx context.Context, j *jobs.Job, b *batch) outcome
 // afterBatch returns the job for a queue that still has messages after a batch. Failures and kills count per message, so any progress
 // resets them. After a kill, the messages of the interrupted batch are delivered singly, so that only a message that is the cause
 // accumulates kills.
-func afterBatch(j jobs.Job, result outcome) *jobs.Job {
-	now := time.Now()
+func afterBatch(j jobs.Job, now time.Time, result outcome) *jobs.Job {
 	if j.Killed > 0 {
 		j.Delivery.Singly = maxBatch
 	}

@@ -21,12 +21,9 @@ func draft(b *fixture, object id.Object, text string, files map[string]string) s
 	if err != nil {
 		return errs.From(err).Text()
 	}
-	vm, err := s.Script.Load(nil)
-	b.Must(err)
-	defer vm.Close()
-	r, err := vm.Call(b.T.Context(), kernel.NewScratch("a", b.KernelLimits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
-	b.Must(err)
-	return string(r.Body)
+	r := b.Kernel.Try(b.T.Context(), kernel.DryRun{Call: model.Call{Object: object, Method: "GET"}, Draft: s.Script})
+	b.Must(r.Err)
+	return string(r.Result.Body)
 }
 
 // TestDraft checks that a draft has the same modules, files and errors as a save, and changes nothing.

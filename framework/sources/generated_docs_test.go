@@ -15,7 +15,7 @@ func TestGeneratedDocs(t *testing.T) {
 			docstest.Duration(TestTime) + ", or `limits.call_time` if that is longer", "The remaining tests fail with `not_run`",
 		},
 		{"Scripts whose tests run concurrently", docstest.Count(TestRuns), "Further requests wait"},
-		{"Data that the requests and calls of one test write, upload and log", docstest.Size(scripttest.MaxWritten), "The test fails"},
+		{"Data that one test and its calls write, upload and log", docstest.Size(scripttest.MaxWritten), "The test fails"},
 		{"Concurrent dry runs", "Half the number of CPUs", "Further requests wait"}, // maxDryRuns depends on the machine
 		{"Concurrent exports", docstest.Count(MaxExports), "`busy` (429)"},
 		{"Concurrent imports", docstest.Count(MaxImports), "`busy` (429)"},

@@ -128,7 +128,7 @@ func (r *Runner) TestScript(ctx context.Context, s Served, others scripttest.Obj
 		load := func() (*luahost.VM, error) { return s.Script.Load(pass) }
 		report, err = scripttest.Run(ctx, load, scripttest.Options{
 			Object: s.Object, Station: r.m.Kernel.Station, Version: s.Version, Limits: r.m.Kernel.Limits, Pass: pass,
-			Serve: r.m.ServeTest, Others: others,
+			InstanceRate: r.m.InstanceRate, Serve: r.m.ServeTest, Others: others,
 		})
 		report.Warnings = s.Script.Warnings()
 	})

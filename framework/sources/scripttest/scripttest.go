@@ -1,10 +1,8 @@
 // Package scripttest runs a script's tests, which are the global functions named test_*. Each test runs in its own VM,
-// against its own in-memory objects, under the same limits as a call. No real station is involved: nothing is read from
-// storage, committed, logged or sent.
+// on its own kernel with empty in-memory storage. The station's data is never read or changed, and nothing is sent.
 package scripttest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,9 +13,6 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/instance"
-	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -34,11 +29,13 @@ type Options struct {
 	Object  id.Object
 	Station id.Station
 	Version uint64         // source version
-	Limits  kernel.Limits  // limits of the in-memory object
+	Limits  kernel.Limits  // limits of the test's kernel
 	Only    *regexp.Regexp // if not nil, only tests with matching names run
 	Pass    func()         // if not nil, called periodically to yield to other scripts
 	Serve   ServeFunc      // serves test.request
 	Others  Objects        // the objects that the script may call; an entry for Object is ignored
+
+	InstanceRate int // as in instances.Options.Rate; 0 means the default
 }
 
 // Objects holds scripts by object ID.
@@ -57,7 +54,13 @@ type Script struct {
 // a VM fault, and an error wrapping the context's cause if ctx is canceled.
 func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Report, error) {
 	report := Report{Object: o.Object}
-	names, err := list(load)
+	scripts := newScripts(load, o)
+	defer scripts.close()
+	vm, err := scripts.tested.declarations()
+	if err != nil {
+		return report, err
+	}
+	names, err := vm.Tests()
 	if err != nil {
 		return report, err
 	}
@@ -69,7 +72,7 @@ func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Repo
 		if o.Pass != nil {
 			o.Pass()
 		}
-		result, err := one(ctx, load, o, name)
+		result, err := one(ctx, scripts, name)
 		if err != nil {
 			return report, err
 		}
@@ -79,22 +82,13 @@ func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Repo
 	return report, nil
 }
 
-func list(load func() (*luahost.VM, error)) ([]string, error) {
-	vm, err := load()
-	if err != nil {
-		return nil, err
-	}
-	defer vm.Close()
-	return vm.Tests()
-}
-
 // one runs a single test. It returns only errors that are not the test's fault.
-func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name string) (Result, error) {
+func one(ctx context.Context, scripts *scripts, name string) (Result, error) {
 	result := Result{Name: name}
 	if over(ctx) {
 		return result, failed(ctx, &result, notRun())
 	}
-	vm, err := load()
+	vm, err := scripts.tested.load()
 	if err != nil {
 		return result, failed(ctx, &result, err)
 	}
@@ -102,33 +96,14 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	if over(ctx) { // loading used up the remaining time
 		return result, failed(ctx, &result, notRun())
 	}
-	p, err := vm.Instances()
+	begun := time.Now()
+	s, err := newStation(ctx, scripts, vm)
 	if err != nil {
 		return result, failed(ctx, &result, err)
 	}
-	if p != nil {
-		o.Object = id.Object(instance.Prefix(o.Object) + testInstance)
-	}
-	s := newStation(load, o)
-	begun := time.Now()
-	if p != nil {
-		err = s.objects[o.Object].CreateInstance(p)
-	}
-	if err := cmp.Or(err, s.migrate(ctx, vm, o.Object)); err != nil {
-		result.Duration, result.Log = time.Since(begun), s.entries(0)
-		return result, failed(ctx, &result, err)
-	}
-	object, request := s.begin(ctx, model.Call{
-		Object: o.Object, Method: "GET", Path: "/objects/" + string(o.Object),
-		RequestID: id.NewRequest(), Caller: id.Caller{Roles: []string{id.RoleOperator}},
-	})
-	migrationEntries := len(object.Entries())
-	skipped, reason, err := vm.Test(ctx, object, request, name)
-	if err == nil && s.written > MaxWritten { // objects.call returns the error as a response, which the test may have ignored
-		err = errWritten
-	}
-	result.Duration = time.Since(begun)
-	result.Log = s.entries(migrationEntries)
+	defer s.close()
+	skipped, reason, err := s.run(vm, name)
+	result.Duration, result.Log = time.Since(begun), s.log
 	switch {
 	case err != nil:
 		return result, failed(ctx, &result, err)
@@ -138,24 +113,6 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 		result.Outcome = Passed
 	}
 	return result, nil
-}
-
-// migrate runs a script's migrations as if the object were new. The migrations share the time limit of a single call.
-func (s *station) migrate(ctx context.Context, vm *luahost.VM, object id.Object) error {
-	if object.IsInstance() { // a new instance skips the migrations
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, s.Limits.Time)
-	defer cancel()
-	_, err := migration.Run(func(name string) ([]migration.Marker, error) {
-		if name != "" && over(ctx) { // a short batch may finish without checking the time
-			return nil, errs.New(errs.Timeout, "", "The migration %s did not finish in time on an empty object.", name)
-		}
-		c := model.MigrationCall(object, name)
-		_, err := s.run(ctx, vm, c)
-		return c.Batch.Pending, err
-	})
-	return err
 }
 
 // over reports whether ctx is done or its deadline has passed. Both are checked because the context's timer fires slightly

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -245,4 +246,48 @@ end`, o)
 	if log := r.Tests[0].Log; cap(log) > 2*len(log) || r.Tests[0].Omitted == 0 {
 		t.Errorf("the report holds %d log entries in an array of %d", len(log), cap(log))
 	}
+}
+
+// TestJobsOfTheTestedObject checks that its jobs share the test's variables, but have transactions of their own. A failure keeps its line.
+func TestJobsOfTheTestedObject(t *testing.T) {
+	r := run(t, `local runs = 0
+function work(job)
+  runs = runs + 1
+  state.set("runs", runs)
+  if job.refuse then fail(409, "no", "Refused.") end
+  if job.crash then error("crashed") end
+end
+function test_rollback()
+  schedule.after(1, "work")
+  schedule.after(2, "work", { crash = true }, { retries = 0 })
+  local ok, err = pcall(test.advance, 5)
+  assert(not ok and err == "script.lua:6: crashed", err)
+  test.advance(60)
+  assert(runs == 2 and state.get("runs") == 1)
+end
+function test_in_coroutine()
+  schedule.after(1, "work", { crash = true })
+  assert(not coroutine.wrap(function() return (pcall(test.advance, 1)) end)())
+end
+function test_crash() schedule.after(0, "work", { crash = true }) test.advance(0) end
+function test_refusal() schedule.after(0, "work", { refuse = true }) test.advance(0) end`, options())
+	wantOutcomes(t, r, "test_rollback passed", "test_in_coroutine passed", "test_crash failed script.lua:6: crashed",
+		`test_refusal failed fail(409, "no"): Refused.`)
+	if r.Tests[2].Line != 6 || r.Tests[3].Line != 5 {
+		t.Errorf("the failures are at lines %d and %d, want 6 and 5", r.Tests[2].Line, r.Tests[3].Line)
+	}
+}
+
+// TestNothingKeepsRunning checks that a test leaves no goroutine behind, however it ends. synctest.Test fails if one is left.
+func TestNothingKeepsRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := run(t, `object.schedules = { { every = 3600, run = "work" } }
+function work() state.incr("n") objects.send("a", "count") end
+function count() files.put("n", tostring(state.incr("counted"))) end
+function test_jobs() test.advance(3 * 3600) assert(state.get("counted") == 3) end
+function test_mock() test.answer(function() error("no", 0) end) http.send{ url = "https://example.com" } test.advance(0) end
+function test_files() local data = ("x"):rep(2 ^ 22) while true do files.put("big", data) end end`, options())
+		wantOutcomes(t, r, "test_jobs passed", "test_mock failed no",
+			"test_files failed The requests and calls of one test can write at most 64 MiB.")
+	})
 }

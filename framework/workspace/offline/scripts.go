@@ -30,6 +30,8 @@ type Scripts struct {
 	Script   luahost.Limits // Script.Time is the time limit for each test
 	Kernel   kernel.Limits
 	Serve    scripttest.ServeFunc // required by Test
+
+	InstanceRate int // as in scripttest.Options
 }
 
 // Problem describes something wrong with a script on disk: an error that would make a station refuse the script, a failed test, or a likely
@@ -84,7 +86,7 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	err := luahost.CheckText(c.Path, c.Text)
 	if err == nil {
 		var vm *luahost.VM
-		if vm, err = f.load(c); err == nil {
+		if vm, err = f.loader(c)(); err == nil {
 			vm.Close()
 		}
 	}
@@ -177,22 +179,24 @@ func (f *folder) link(c scriptdir.Script, file string) (*luahost.Program, error)
 	return p, err
 }
 
-// load loads a script the same way a station does. A module is loaded as if it were a script.
-func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
+// loader returns a function that loads a script the same way a station does. A module is loaded as if it were a script.
+func (f *folder) loader(c scriptdir.Script) func() (*luahost.VM, error) {
 	p, err := f.link(c, "")
 	if err != nil {
-		return nil, err
+		return func() (*luahost.VM, error) { return nil, err }
 	}
 	p.Settings = f.settings
-	vm, err := p.NewVM(f.limits, nil)
-	if err != nil {
-		return nil, err
+	return func() (*luahost.VM, error) {
+		vm, err := p.NewVM(f.limits, nil)
+		if err != nil {
+			return nil, err
+		}
+		if err := vm.Check(); err != nil {
+			vm.Close()
+			return nil, err
+		}
+		return vm, nil
 	}
-	if err := vm.Check(); err != nil {
-		vm.Close()
-		return nil, err
-	}
-	return vm, nil
 }
 
 // objects returns the scripts that are not modules, for tests to call. Each script is compiled on first use.
@@ -286,9 +290,9 @@ func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested
 	others := f.objects(slices.Concat(found.Scripts, found.Others))
 	for _, c := range withModuleTests(found) {
 		t := Tested{Path: filepath.Join(f.path, c.Path), folder: f}
-		load := func() (*luahost.VM, error) { return f.load(c) }
-		t.Report, err = scripttest.Run(ctx, load, scripttest.Options{
+		t.Report, err = scripttest.Run(ctx, f.loader(c), scripttest.Options{
 			Object: c.Object, Station: "test", Version: 1, Limits: s.Kernel, Only: only, Serve: s.Serve, Others: others,
+			InstanceRate: s.InstanceRate,
 		})
 		if ctx.Err() != nil {
 			return errStopped

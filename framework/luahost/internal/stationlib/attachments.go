@@ -114,11 +114,11 @@ func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
 }
 
 // readInTest returns t as a string, with the content of its files filled in. The test fails if a file has been changed or deleted.
-func (s *Session) readInTest(L *lua.LState, t outgoing.Text) string {
+func readInTest(L *lua.LState, t outgoing.Text, open outgoing.FileSource) string {
 	for _, f := range t.Files() {
 		engine.Reserve(L, int(f.Size))
 	}
-	text, err := t.ReadAll(context.Background(), s.opener(L, t)) // a test's files are in memory
+	text, err := t.ReadAll(context.Background(), open) // a test's files are in memory
 	if err != nil {
 		L.RaiseError("%s", err)
 	}
@@ -126,11 +126,11 @@ func (s *Session) readInTest(L *lua.LState, t outgoing.Text) string {
 }
 
 // attachmentRows returns attachments in the form that a test.answer function receives.
-func (s *Session) attachmentRows(L *lua.LState, all []outgoing.Attachment) *lua.LTable {
+func attachmentRows(L *lua.LState, all []outgoing.Attachment, open outgoing.FileSource) *lua.LTable {
 	rows := luavalue.NewArray(L, len(all))
 	for _, a := range all {
 		row := map[string]lua.LValue{
-			"filename": lua.LString(a.Filename), "type": lua.LString(a.Type), "content": lua.LString(s.readInTest(L, a.Content)),
+			"filename": lua.LString(a.Filename), "type": lua.LString(a.Type), "content": lua.LString(readInTest(L, a.Content, open)),
 		}
 		if a.Field != "" {
 			row["field"] = lua.LString(a.Field)
@@ -142,7 +142,7 @@ func (s *Session) attachmentRows(L *lua.LState, all []outgoing.Attachment) *lua.
 
 // addForm sets the form and files fields of the request that a test.answer function receives, if the body is a form. A script may
 // send a malformed form, in which case the fields hold only what could be parsed.
-func (s *Session) addForm(L *lua.LState, request *lua.LTable, contentType, body string) {
+func addForm(L *lua.LState, request *lua.LTable, contentType, body string) {
 	var fields []model.Field
 	var files []outgoing.Attachment
 	switch media, parameters, _ := mime.ParseMediaType(contentType); media {
@@ -160,7 +160,7 @@ func (s *Session) addForm(L *lua.LState, request *lua.LTable, contentType, body 
 		return
 	}
 	request.RawSetString("form", lists(L, fields))
-	request.RawSetString("files", s.attachmentRows(L, files))
+	request.RawSetString("files", attachmentRows(L, files, nil))
 }
 
 // parseMultipart returns the parts of a multipart form, up to the first malformed part.

@@ -97,7 +97,7 @@ func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
 		return fmt.Errorf("text, html and attachment content together exceed the size limit of %s; "+
 			"store large attachments with files.put and attach them as { file = name }", textutil.Size(int64(s.Limits.Value)))
 	}
-	if _, test := s.Object.(testObject); !test && s.Settings.Outgoing.SMTP == "" {
+	if s.Request.Test == nil && s.Settings.Outgoing.SMTP == "" {
 		return s.reportUnsent(errors.New("the station has no mail server: set the STATION_SMTP variable, or smtp in station.hcl"))
 	}
 	if s.Settings.Outgoing.MailFrom != "" { // a test may run without any mail settings

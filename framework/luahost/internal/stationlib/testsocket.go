@@ -78,6 +78,7 @@ func (t *testSocket) send(L *lua.LState) int {
 
 // events implements socket:events(), which returns the data of the events that have arrived since its last call.
 func (t *testSocket) events(L *lua.LState) int {
+	commitTest(L)
 	runCloseFunctions(L)
 	queued, _ := t.opened.Listener.Take()
 	engine.Reserve(L, engine.TableBytes+2*engine.ItemBytes*len(queued))
@@ -92,6 +93,7 @@ func (t *testSocket) events(L *lua.LState) int {
 
 // isOpen implements socket:is_open().
 func (t *testSocket) isOpen(L *lua.LState) int {
+	commitTest(L)
 	runCloseFunctions(L)
 	return engine.Return(L, lua.LBool(!t.left))
 }
