@@ -27,12 +27,12 @@ type heartbeat struct {
 	Peers       map[id.Station]location `json:"others"`  // the last known location of each peer
 	Reaches     []id.Station            `json:"reaches"` // the peers that respond to the sender
 
-	Leads   bool          `json:"leads"`
-	Process uint64        `json:"process"` // a random ID that identifies the sender's process
-	Me      sessionRecord `json:"me"`
-	Knows   sessionRecord `json:"knows"`  // what the sender remembers about the receiver
-	Has     session       `json:"has"`    // the sender's session as remembered by the receiver; unset if the sender lacks it
-	Yields  bool          `json:"yields"` // the receiver must retire its voter ID; see Node.outvotes
+	Leads   bool         `json:"leads"`
+	Process uint64       `json:"process"` // a random ID that identifies the sender's process
+	Me      launchRecord `json:"me"`
+	Knows   launchRecord `json:"knows"`  // what the sender remembers about the receiver
+	Has     launch       `json:"has"`    // the sender's launch as remembered by the receiver; unset if the sender lacks it
+	Yields  bool         `json:"yields"` // the receiver must retire its voter ID; see Node.outvotes
 }
 
 // heartbeat builds the heartbeat for a peer.
@@ -59,9 +59,9 @@ func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 	to.mu.Lock()
 	h.Has, h.Yields = to.has, to.yields
 	to.mu.Unlock()
-	n.sessions.mu.Lock()
-	h.Me, h.Knows = sessionRecord{n.sessions.current, n.me.VoterID, status.Stored}, n.sessions.Peers[to.id]
-	n.sessions.mu.Unlock()
+	n.launches.mu.Lock()
+	h.Me, h.Knows = launchRecord{n.launches.current, n.me.VoterID, status.Stored}, n.launches.Peers[to.id]
+	n.launches.mu.Unlock()
 	h.Time = n.opts.now()
 	return h
 }
@@ -79,7 +79,7 @@ func (o *peer) sendHeartbeat() error {
 	}
 	var theirs heartbeat
 	var sentAt, receivedAt time.Time
-	for sent := false; !sent; { // repeat until a heartbeat has carried this station's session and the result of compare
+	for sent := false; !sent; { // repeat until a heartbeat has carried this station's launch and the result of compare
 		ours := o.node.heartbeat(ctx, o)
 		sentAt = o.node.opts.now()
 		var err error
@@ -92,11 +92,11 @@ func (o *peer) sendHeartbeat() error {
 		}
 		receivedAt = o.node.opts.now()
 		o.node.compare(ctx, o, &theirs)
-		sent = ours.Me.Session != 0 && ours.Has == o.state().has
+		sent = ours.Me.Launch != 0 && ours.Has == o.state().has
 	}
 	o.node.remember(o, &theirs)
 	o.mu.Lock()
-	o.session = theirs.Me.Session
+	o.launch = theirs.Me.Launch
 	back := !o.active()
 	o.stopped = o.stopped && theirs.Leaving
 	o.seen, o.silent, o.lastHeartbeat, o.clock = time.Now(), 0, theirs, theirs.Time.Sub(sentAt.Add(receivedAt.Sub(sentAt)/2))

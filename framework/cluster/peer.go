@@ -51,12 +51,12 @@ type peerState struct {
 	stopped       bool          // the peer announced that it is shutting down
 	clock         time.Duration // how far the peer's clock is ahead of this station's
 
-	session         session // the peer's current session; zero if unknown
-	compared        bool    // this station has all state that the peer remembers, so Raft traffic is allowed
-	has             session // this station's session as remembered by the peer when compared was set
-	yields          bool    // the peer must retire its voter ID; see Node.outvotes
-	refused         string  // address of the last machine that was logged for also using the peer's key
-	incompatibility string  // why the two builds are incompatible; empty if they are compatible
+	launch          launch // the peer's current launch; zero if unknown
+	compared        bool   // this station has all state that the peer remembers, so Raft traffic is allowed
+	has             launch // this station's launch as remembered by the peer when compared was set
+	yields          bool   // the peer must retire its voter ID; see Node.outvotes
+	refused         string // address of the last machine that was logged for also using the peer's key
+	incompatibility string // why the two builds are incompatible; empty if they are compatible
 }
 
 // active reports whether the peer has responded recently.

@@ -36,7 +36,7 @@ func TestReplicatedChangesArePublished(t *testing.T) {
 	begin := f.Follow()
 	stamp := hlc.Stamp{Time: 5, Station: "s2"}
 	err := s.ApplyCommit(t.Context(), "a", lineage.CommitID{}, storage.Commit{
-		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Sessions: "1:1:2",
+		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Timelines: "1:1:2",
 		State:   []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
 		Entries: []storage.Entry{{ID: id.Entry{Station: "s2", Boot: 1, Sequence: 1}, Level: storage.Info, Message: "copied"}},
 	})

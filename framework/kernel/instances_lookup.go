@@ -98,8 +98,8 @@ func (d *Dispatcher) attach(o *object) {
 	if d.objects[script] != nil {
 		o.inherit(d.objects[script])
 	}
-	o.session = d.sessions[o.id]
-	delete(d.sessions, o.id)
+	o.timeline = d.timelines[o.id]
+	delete(d.timelines, o.id)
 	if d.instances[script] == nil {
 		d.instances[script] = map[*object]struct{}{}
 	}
@@ -121,8 +121,8 @@ func (o *object) forget() {
 	d.warm.drop(o)
 	delete(d.objects, o.id)
 	delete(d.instances[o.id.Script()], o)
-	if o.session != (writeSession{}) { // otherwise lineage.MaxSessions evictions would leave a lagging replica without a common ancestor
-		d.sessions[o.id] = o.session
+	if o.timeline != (timeline{}) { // otherwise lineage.MaxTimelines evictions would leave a lagging replica without a common ancestor
+		d.timelines[o.id] = o.timeline
 	}
 }
 

@@ -149,7 +149,7 @@ func (m *member) pull(t fataler, object id.Object, from *member, partSize int, m
 		}
 		c := storage.Commit{State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from.Station}}
 		if !p.More {
-			c.Position, c.Sessions, c.Forget, c.Due = uint64(p.To.Position), p.To.Sessions, p.Forgotten, p.To.Due
+			c.Position, c.Timelines, c.Forget, c.Due = uint64(p.To.Position), p.To.Timelines, p.Forgotten, p.To.Due
 			c.Files = m.fetch(t, object, from, p.Files)
 		}
 		if err := m.ApplyCommit(ctx, object, at.CommitID(), c); err != nil {
@@ -337,7 +337,7 @@ func TestApplyCommit(t *testing.T) {
 	}
 	sent := home.commits()
 	store := func(before uint64, c storage.Commit) error {
-		return replica.ApplyCommit(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Sessions), c)
+		return replica.ApplyCommit(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Timelines), c)
 	}
 	wantKind(t, store(sent[0].Position, sent[1]), errs.OutOfSequence)
 	if err := store(0, sent[0]); err != nil {

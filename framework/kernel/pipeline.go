@@ -30,7 +30,7 @@ type pending struct {
 	created    func() // see Instances.Admit; nil unless the commit creates an instance
 	replicates bool   // the commit goes to Options.Replicate
 	dueChanged bool   // the commit changes the object's due time
-	sessions   string // the object's write sessions after this commit
+	timelines  string // the object's timelines after this commit
 }
 
 // pipeline implements group commit: it sends the commits of all objects to storage in batches, and collects the next
@@ -194,7 +194,7 @@ func (p *pipeline) replicateBatch(batch []*pending) {
 	for _, c := range batch {
 		if c.err == nil && c.replicates {
 			commits = append(commits, c.commit)
-			commits[len(commits)-1].Sessions = c.sessions
+			commits[len(commits)-1].Timelines = c.timelines
 		}
 	}
 	if len(commits) > 0 {

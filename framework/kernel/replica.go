@@ -40,7 +40,7 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 		Position:    lineage.PositionOf(l.info),
 		Stamp:       l.highest(),
 		Incarnation: lineage.IncarnationOf(l.info.Incarnation),
-		Sessions:    l.info.Sessions,
+		Timelines:   l.info.Timelines,
 		Due:         l.info.Due,
 	}
 	if o.id.IsInstance() { // its deletions are commits, so each station counts them by itself

@@ -32,7 +32,7 @@ const partOverhead = 64
 // Calls wait only briefly, because most of the log is read outside the mailbox.
 func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, limit int) (Part, error) {
 	p := &partBuilder{store: d.Store, name: name, room: limit, Part: Part{To: since}}
-	p.To.Position, p.To.Sessions = 0, ""
+	p.To.Position, p.To.Timelines = 0, ""
 	if since.Log == "" && since.Entry != (id.Entry{}) { // if the entry is missing, it and all earlier entries have expired
 		var err error
 		p.To.Log, err = behindEntry(ctx, p.store, name, since.Entry)

@@ -39,7 +39,7 @@ func (vm *VM) collectBefore() error {
 	why := ""
 	switch {
 	case wrong < 0:
-		vm.session.Before = values
+		vm.runtime.Before = values
 		return nil
 	case vm.object().RawGetString("before") != lua.LNil:
 		why = fmt.Sprintf("`object.before` must be a function or a list of at most %d functions; found %s",
@@ -80,7 +80,7 @@ func (vm *VM) noteAssignment(key lua.LValue, file string, line int) {
 // findDropped returns errs.Source if an assignment has dropped a function from `object.before`. A function that its successor holds in a
 // local variable counts as wrapped, not as dropped.
 func (vm *VM) findDropped() error {
-	kept := slices.Clone(vm.session.Before)
+	kept := slices.Clone(vm.runtime.Before)
 	for _, f := range slices.Backward(vm.former) {
 		wraps := func(v lua.LValue) bool {
 			return slices.ContainsFunc(v.(*lua.LFunction).Upvalues, func(u *lua.Upvalue) bool { return u.Value() == f.fn })

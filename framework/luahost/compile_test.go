@@ -124,8 +124,8 @@ func TestLoadHasADeadline(t *testing.T) {
 	}
 	// The time limit for loading does not apply to calls.
 	l.Time = time.Hour
-	if vm := loadWith(t, "function GET(_, call) return call.deadline - time.now() > 3000 end", l); vm.session.Limits.Time != time.Hour {
-		t.Errorf("got a call time limit of %s, want 1h", vm.session.Limits.Time)
+	if vm := loadWith(t, "function GET(_, call) return call.deadline - time.now() > 3000 end", l); vm.runtime.Limits.Time != time.Hour {
+		t.Errorf("got a call time limit of %s, want 1h", vm.runtime.Limits.Time)
 	} else if r, err := vm.Call(t.Context(), newFake(), request("GET")); err != nil || string(r.Body) != "true" {
 		t.Errorf("got %s, %v", r.Body, err)
 	}

@@ -38,7 +38,7 @@ func (vm *VM) checkErrorPage() error {
 		return wrong("`object.error_page` is %s, which is not an HTML page; use `object.error_page = embed \"error.html\"`",
 			luavalue.Shown(v))
 	}
-	if _, err := FillErrorPage(string(text), nil, vm.session.Limits); err != nil {
+	if _, err := FillErrorPage(string(text), nil, vm.runtime.Limits); err != nil {
 		return wrong("`object.error_page` cannot be rendered: %s", strings.TrimPrefix(errs.From(err).Text(), "html.render: "))
 	}
 	return nil

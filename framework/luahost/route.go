@@ -32,7 +32,7 @@ func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match
 		fn, at.Pattern, acts = root.fn, root.pattern, c.Method == "POST" && len(vm.actions) > 0
 	}
 	if fn == nil && !acts {
-		at = vm.session.Routes.Match(c.Method, cmp.Or(c.Route, "/"))
+		at = vm.runtime.Routes.Match(c.Method, cmp.Or(c.Route, "/"))
 		if at.Moved == "" {
 			fn, _ = vm.handler(at.Pattern).(*lua.LFunction)
 		}
@@ -49,15 +49,15 @@ func (vm *VM) allowsVisitor(c *model.Call) bool {
 			vm.public = routes.Access{}
 		}
 	}
-	return vm.session.Routes.Allows(c.Method, cmp.Or(c.Route, "/"), vm.public)
+	return vm.runtime.Routes.Allows(c.Method, cmp.Or(c.Route, "/"), vm.public)
 }
 
 // handler returns the handler that `route` registered for pattern, or LNil.
 func (vm *VM) handler(pattern string) lua.LValue {
-	if vm.session.Handlers == nil {
+	if vm.runtime.Handlers == nil {
 		return lua.LNil
 	}
-	return vm.session.Handlers.RawGetString(pattern)
+	return vm.runtime.Handlers.RawGetString(pattern)
 }
 
 // withoutScript responds to a request that has no handler.
@@ -79,7 +79,7 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 	}
 	anonymous := c.Caller.User == "" && !c.Caller.Has(id.RoleOperator)
 	if access, err := vm.Access(); err == nil && anonymous { // anonymous callers see only public methods
-		if public := vm.session.Routes.Methods(path, access); len(public) > 0 {
+		if public := vm.runtime.Routes.Methods(path, access); len(public) > 0 {
 			methods = public
 		}
 	}
@@ -90,8 +90,8 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 func (vm *VM) Methods() []string { return vm.methods("/") }
 
 func (vm *VM) methods(path string) []string {
-	list := vm.session.Routes.Methods(path, routes.Public)
-	if list == nil && path == "/" && len(vm.session.Routes.Patterns) == 0 {
+	list := vm.runtime.Routes.Methods(path, routes.Public)
+	if list == nil && path == "/" && len(vm.runtime.Routes.Patterns) == 0 {
 		return []string{"OPTIONS"} // the script has no handlers
 	}
 	return list
@@ -118,7 +118,7 @@ func (vm *VM) notAllowed(c *model.Call, methods []string) *errs.Error {
 // otherRoutes returns a hint that lists the routes registered for the call's HTTP method. Only operators see the hint.
 func (vm *VM) otherRoutes(c *model.Call) string {
 	var found []string
-	for _, pattern := range vm.session.Routes.Patterns {
+	for _, pattern := range vm.runtime.Routes.Patterns {
 		if c.Caller.Has(id.RoleOperator) && strings.HasPrefix(pattern, c.Method+" ") {
 			found = append(found, pattern)
 		}

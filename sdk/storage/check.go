@@ -62,8 +62,8 @@ func CheckCommit(c *Commit) error {
 	if c.Remove && (len(c.State) > 0 || len(c.Entries) > 0 || len(c.Files) > 0 || c.Version != nil) {
 		return errs.New(errs.Invalid, "", "A commit that removes object %q must have no changes, log entries or version.", c.Object)
 	}
-	if strings.ContainsFunc(c.Sessions, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return errs.New(errs.Invalid, "", "The write sessions of object %q must be printable ASCII without whitespace.", c.Object)
+	if strings.ContainsFunc(c.Timelines, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return errs.New(errs.Invalid, "", "The timelines of object %q must be printable ASCII without whitespace.", c.Object)
 	}
 	for i := range c.State {
 		if err := checkChange(&c.State[i]); err != nil {

@@ -109,7 +109,7 @@ type application struct {
 
 // apply checks the conflict against the object, and stages its changes.
 func (a *application) apply(ctx context.Context, tx kernel.Tx) error {
-	shared := a.home.CommonAncestor(lineage.Tip{Position: a.Head.Position, Sessions: a.Sessions}.Replica())
+	shared := a.home.CommonAncestor(lineage.Tip{Position: a.Head.Position, Timelines: a.Timelines}.Replica())
 	creates, err := a.checkOwner(tx, shared)
 	if err != nil {
 		return err

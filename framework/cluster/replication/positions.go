@@ -24,7 +24,7 @@ func (c *Replicator) positionsItem(q *queue) item {
 				Object:      name,
 				Position:    uint64(o.at.Position),
 				Sequence:    uint64(o.at.Position),
-				Incarnation: o.at.Session,
+				Incarnation: o.at.Timeline,
 			})
 		}
 	}

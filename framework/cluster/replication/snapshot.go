@@ -80,7 +80,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 		return model.MovingError(object)
 	}
 	position := lineage.Position(last.Position)
-	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Sessions, position)}
+	download := lineage.Replica{Position: position, Timelines: lineage.ParseTimelines(last.Timelines, position)}
 	if now.at != s.replaces || !download.Contains(s.includes) {
 		return errs.New(errs.Unavailable, "", "The history of the object %q changed during replication.", object)
 	}

@@ -114,7 +114,7 @@ func (c *Replicator) write(ctx context.Context, object id.Object, before lineage
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.setHead(object, commitIDAfter(before.Session, &commit))
+	c.setHead(object, commitIDAfter(before.Timeline, &commit))
 	return nil
 }
 
@@ -130,10 +130,10 @@ type coalesced struct {
 func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole bool) {
 	for i := range commits {
 		commit := &commits[i]
-		before := lineage.CommitID{Position: lineage.Position(commit.Sequence), Session: commit.Incarnation}
-		after := commitIDAfter(before.Session, commit)
+		before := lineage.CommitID{Position: lineage.Position(commit.Sequence), Timeline: commit.Incarnation}
+		after := commitIDAfter(before.Timeline, commit)
 		switch {
-		case after.Session == at.Session && after.Position <= at.Position: // the replica already has this commit
+		case after.Timeline == at.Timeline && after.Position <= at.Position: // the replica already has this commit
 			continue
 		case before != at, hasBytes(commit):
 			return m, false
@@ -144,12 +144,12 @@ func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole
 	return m, true
 }
 
-// commitIDAfter returns the ID of c, given the write session of the preceding commit.
+// commitIDAfter returns the ID of c, given the timeline of the preceding commit.
 func commitIDAfter(run uint64, c *storage.Commit) lineage.CommitID {
-	if c.Sessions == "" {
-		return lineage.CommitID{Position: lineage.Position(c.Position), Session: run}
+	if c.Timelines == "" {
+		return lineage.CommitID{Position: lineage.Position(c.Position), Timeline: run}
 	}
-	return lineage.CommitIDAt(lineage.Position(c.Position), c.Sessions)
+	return lineage.CommitIDAt(lineage.Position(c.Position), c.Timelines)
 }
 
 func hasBytes(c *storage.Commit) bool {
@@ -163,9 +163,9 @@ func hasBytes(c *storage.Commit) bool {
 
 func (m *coalesced) add(c *storage.Commit) {
 	if !m.any || instance.Ends(c.State) { // a deletion drops the earlier changes
-		sessions := cmp.Or(c.Sessions, m.Sessions)
+		timelines := cmp.Or(c.Timelines, m.Timelines)
 		*m = coalesced{Commit: *c, any: true}
-		m.Sessions = sessions
+		m.Timelines = timelines
 		return
 	}
 	if m.keys == nil {
@@ -186,5 +186,5 @@ func (m *coalesced) add(c *storage.Commit) {
 	m.Entries = append(m.Entries, c.Entries...)
 	m.Files = append(m.Files, c.Files...) // these are all deletions of distinct files, because none of the commits creates one
 	m.Stamp, m.Position, m.Forget, m.Due = c.Stamp, c.Position, max(m.Forget, c.Forget), c.Due
-	m.Sessions = cmp.Or(c.Sessions, m.Sessions)
+	m.Timelines = cmp.Or(c.Timelines, m.Timelines)
 }

@@ -31,23 +31,23 @@ func TestCoalesceForgets(t *testing.T) {
 	}
 }
 
-// TestCoalesceSessions checks that commits with the same number but different write sessions are treated as different.
-func TestCoalesceSessions(t *testing.T) {
+// TestCoalesceTimelines checks that commits with the same number but different timelines are treated as different.
+func TestCoalesceTimelines(t *testing.T) {
 	next := nextCommit(lineage.At(1, 4), "a")
 	next.Incarnation = 7
 	begins := next
-	begins.Sessions = "7/0/0/,8/4/0/"
+	begins.Timelines = "7/0/0/,8/4/0/"
 	for name, c := range map[string]struct {
 		at    lineage.CommitID
 		sent  storage.Commit
 		whole bool
 	}{
-		"same session":               {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, next, true},
-		"other session":              {lineage.CommitID{Position: lineage.At(1, 4), Session: 6}, next, false},
-		"same number, other session": {lineage.CommitID{Position: lineage.At(1, 5), Session: 6}, next, false},
-		"already stored":             {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, next, true},
-		"new session":                {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, begins, true},
-		"new session, replica ahead": {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, begins, false},
+		"same timeline":               {lineage.CommitID{Position: lineage.At(1, 4), Timeline: 7}, next, true},
+		"other timeline":              {lineage.CommitID{Position: lineage.At(1, 4), Timeline: 6}, next, false},
+		"same number, other timeline": {lineage.CommitID{Position: lineage.At(1, 5), Timeline: 6}, next, false},
+		"already stored":              {lineage.CommitID{Position: lineage.At(1, 5), Timeline: 7}, next, true},
+		"new timeline":                {lineage.CommitID{Position: lineage.At(1, 4), Timeline: 7}, begins, true},
+		"new timeline, replica ahead": {lineage.CommitID{Position: lineage.At(1, 5), Timeline: 7}, begins, false},
 	} {
 		if _, whole := coalesce(c.at, []storage.Commit{c.sent}); whole != c.whole {
 			t.Errorf("%s: whole = %t, want the opposite", name, whole)

@@ -48,7 +48,7 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 			return model.MovingError(object)
 		}
 		for station, at := range c.Positions(ctx, object) {
-			if station != c.Station && at.Session == own.at.Session && at.Position >= own.at.Position {
+			if station != c.Station && at.Timeline == own.at.Timeline && at.Position >= own.at.Position {
 				return nil
 			}
 		}

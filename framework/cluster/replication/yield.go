@@ -39,7 +39,7 @@ type Head struct {
 // its station has caught up with the script's instances.
 func (h Head) Missing(home Head) uint64 {
 	n := home.Position.Number() - min(home.Position.Number(), h.Position.Number())
-	if h.Session != home.Session || home.Instances && h.Synced < home.Synced {
+	if h.Timeline != home.Timeline || home.Instances && h.Synced < home.Synced {
 		n = max(n, 1)
 	}
 	return n

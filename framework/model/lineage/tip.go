@@ -13,7 +13,7 @@ type Tip struct {
 	Stamp       hlc.Time `json:"stamp"`         // the highest stamp of the replica's keys and files, including deleted ones
 	Entry       id.Entry `json:"entry"`         // the replica's last log entry
 	Incarnation uint64   `json:"life"`          // see IncarnationOf
-	Sessions    string   `json:"runs"`          // see ParseSessions
+	Timelines   string   `json:"runs"`          // see ParseTimelines
 	Due         uint64   `json:"due,omitempty"` // see storage.Commit
 
 	// The remaining fields are the cursor of a catch-up that is transferred in several parts.
@@ -34,11 +34,11 @@ func (t Tip) Misses(forgotten hlc.Time) bool {
 }
 
 // CommitID identifies the replica's last commit.
-func (t Tip) CommitID() CommitID { return CommitIDAt(t.Position, t.Sessions) }
+func (t Tip) CommitID() CommitID { return CommitIDAt(t.Position, t.Timelines) }
 
 // Replica converts the tip to the form that the divergence rules use.
 func (t Tip) Replica() Replica {
-	r := Replica{Position: t.Position, Stamp: t.Stamp, Sessions: ParseSessions(t.Sessions, t.Position)}
+	r := Replica{Position: t.Position, Stamp: t.Stamp, Timelines: ParseTimelines(t.Timelines, t.Position)}
 	if t.Entry != (id.Entry{}) {
 		r.Entry = t.Entry.String()
 	}
@@ -61,7 +61,7 @@ func PositionOf(o storage.ObjectInfo) Position {
 }
 
 // CommitIDOf identifies the last commit of a stored object.
-func CommitIDOf(o storage.ObjectInfo) CommitID { return CommitIDAt(PositionOf(o), o.Sessions) }
+func CommitIDOf(o storage.ObjectInfo) CommitID { return CommitIDAt(PositionOf(o), o.Timelines) }
 
 // deletionBits is the number of low bits of a stored incarnation that count the object's deletions. The higher bits count
 // the resets of this station's replica. Storage drops the object's data when either part changes.

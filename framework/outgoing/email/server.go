@@ -106,28 +106,28 @@ func (s server) send(ctx context.Context, m *gomail.Msg, to []string, options ..
 	if err != nil {
 		return nil, err
 	}
-	session, err := c.DialToSMTPClientWithContext(ctx)
+	client, err := c.DialToSMTPClientWithContext(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = session.Quit() }() // the outcome is already known
-	refused, err = transact(session, m, to)
+	defer func() { _ = client.Quit() }() // the outcome is already known
+	refused, err = transact(client, m, to)
 	return refused, classify(err)
 }
 
 // transact runs one SMTP mail transaction. The library's own Send abandons the message if any recipient is refused.
-func transact(session *smtp.Client, m *gomail.Msg, to []string) (refused map[string]error, err error) {
+func transact(client *smtp.Client, m *gomail.Msg, to []string) (refused map[string]error, err error) {
 	from, err := m.GetSender(false)
 	if err != nil {
 		return nil, err
 	}
-	err = session.Mail(from)
+	err = client.Mail(from)
 	if err != nil {
 		return nil, err
 	}
 	refused = map[string]error{}
 	for _, recipient := range to {
-		err = session.Rcpt(recipient)
+		err = client.Rcpt(recipient)
 		if errors.As(err, new(*textproto.Error)) {
 			refused[recipient] = classify(err)
 		} else if err != nil {
@@ -137,14 +137,14 @@ func transact(session *smtp.Client, m *gomail.Msg, to []string) (refused map[str
 	if len(refused) == len(to) {
 		return refused, nil
 	}
-	data, err := session.Data()
+	data, err := client.Data()
 	if err != nil {
 		return refused, err
 	}
 	_, err = m.WriteTo(data)
 	if err != nil {
 		// QUIT would end the data first, and the server would deliver a truncated message.
-		return refused, errors.Join(err, session.Close())
+		return refused, errors.Join(err, client.Close())
 	}
 	return refused, data.Close()
 }

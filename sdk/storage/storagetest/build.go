@@ -99,8 +99,8 @@ func withDue(at uint64) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Due = at }
 }
 
-func withSessions(sessions string) func(*storage.Commit) {
-	return func(c *storage.Commit) { c.Sessions = sessions }
+func withTimelines(timelines string) func(*storage.Commit) {
+	return func(c *storage.Commit) { c.Timelines = timelines }
 }
 
 // withState replaces a commit's state changes.

@@ -212,12 +212,12 @@ func checkTombstoneExpiry(s *subject) {
 	s.verifyDurable()
 }
 
-// checkSessions checks that Sessions persists until another commit sets it or a new incarnation starts.
-func checkSessions(s *subject) {
-	s.must(s.make("a", 1, withSessions("1/0/0/")))
+// checkTimelines checks that Timelines persists until another commit sets it or a new incarnation starts.
+func checkTimelines(s *subject) {
+	s.must(s.make("a", 1, withTimelines("1/0/0/")))
 	s.must(s.make("a", 2))
 	s.verifyDurable()
-	s.must(s.make("a", 3, withPosition(7), withSessions("1/0/0/,2a/3/4/s1.2.3"), withState(), withEntries()))
+	s.must(s.make("a", 3, withPosition(7), withTimelines("1/0/0/,2a/3/4/s1.2.3"), withState(), withEntries()))
 	s.verifyDurable()
 	s.must(s.make("a", 4, withIncarnation(2)))
 	s.verifyDurable()
@@ -263,7 +263,7 @@ func checkInvalid(s *subject) {
 		"log entry without an ID":     entry(func(e *storage.Entry) { e.ID.Sequence = 0 }),
 		"log fields as a JSON array":  entry(func(e *storage.Entry) { e.Fields = []byte("[]") }),
 		"invalid JSON in log fields":  entry(func(e *storage.Entry) { e.Fields = []byte("{") }),
-		"newline in Sessions":         withSessions("1/0/0/\n"),
+		"newline in Timelines":        withTimelines("1/0/0/\n"),
 		"duplicate version number":    withVersion(1, "two"),
 		"version 0":                   withVersion(0, "two"),
 		"wrong version hash":          func(c *storage.Commit) { c.Version = source(2, "two"); c.Version.Text = []byte("other") },

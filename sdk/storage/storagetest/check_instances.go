@@ -142,7 +142,7 @@ func (s *subject) verifyRemoved(when string) {
 // checkRemove checks that a removed object leaves nothing behind, and that its ID can be used again.
 func checkRemove(s *subject) {
 	full := func() storage.Commit {
-		return s.make("a", 1, withIncarnation(3), withPosition(9), withVersion(5, "old"), withDue(soon), withSessions("x"),
+		return s.make("a", 1, withIncarnation(3), withPosition(9), withVersion(5, "old"), withDue(soon), withTimelines("x"),
 			withState(s.set("old", "1")), withEntries(entry(s.boot().Number, 7)), withFiles(s.put("old", s.upload("old"))))
 	}
 	removal := func(sequence uint64) storage.Commit {

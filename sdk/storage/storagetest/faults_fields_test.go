@@ -18,28 +18,28 @@ var fieldFaults = []fault{
 	{"Path is not validated", "InvalidCommits", changeVersions(func(v *storage.Version) { v.Path = strings.TrimPrefix(v.Path, "../") })},
 	{"Use.Hash is lost", "RoundTrip", dropHashes(storage.IsHash)},
 	{"Use.Hash is not validated", "InvalidCommits", dropHashes(func(hash string) bool { return !storage.IsHash(hash) })},
-	{"Sessions is lost", "Sessions", func(s storage.Storage) storage.Storage { return noSessions{s} }},
-	{"Sessions survives a new incarnation", "Sessions", func(s storage.Storage) storage.Storage { return &oldSessions{Storage: s} }},
+	{"Timelines is lost", "Timelines", func(s storage.Storage) storage.Storage { return noTimelines{s} }},
+	{"Timelines survives a new incarnation", "Timelines", func(s storage.Storage) storage.Storage { return &oldTimelines{Storage: s} }},
 }
 
-type noSessions struct{ storage.Storage }
+type noTimelines struct{ storage.Storage }
 
-func (f noSessions) Commit(ctx context.Context, list []storage.Commit) []error {
+func (f noTimelines) Commit(ctx context.Context, list []storage.Commit) []error {
 	for i := range list {
-		list[i].Sessions = ""
+		list[i].Timelines = ""
 	}
 	return f.Storage.Commit(ctx, list)
 }
 
-type oldSessions struct {
+type oldTimelines struct {
 	storage.Storage
 	last string
 }
 
-func (f *oldSessions) Load(ctx context.Context, o id.Object) (storage.Object, error) {
+func (f *oldTimelines) Load(ctx context.Context, o id.Object) (storage.Object, error) {
 	l, err := f.Storage.Load(ctx, o)
-	l.Sessions = cmp.Or(l.Sessions, f.last)
-	f.last = l.Sessions
+	l.Timelines = cmp.Or(l.Timelines, f.last)
+	f.last = l.Timelines
 	return l, err
 }
 

@@ -71,7 +71,7 @@ var checks = []check{
 	{"Incarnations", checkIncarnations},
 	{"Tombstones", checkTombstones},
 	{"TombstoneExpiry", checkTombstoneExpiry},
-	{"Sessions", checkSessions},
+	{"Timelines", checkTimelines},
 	{"Due", checkDue},
 	{"DueIndex", checkDueIndex},
 	{"Instances", checkInstances},

@@ -45,7 +45,7 @@ func listOption(L *lua.LState, function, option string, v lua.LValue) []lua.LVal
 
 // attachments returns the files in an email's attachments option or a request's files option. The more parameter lists additional keys that
 // an item may have.
-func (s *Session) attachments(L *lua.LState, function, option string, v lua.LValue, more ...string) (all []outgoing.Attachment) {
+func (s *Runtime) attachments(L *lua.LState, function, option string, v lua.LValue, more ...string) (all []outgoing.Attachment) {
 	items := listOption(L, function, option, v)
 	if len(items) > outgoing.MaxAttachments {
 		L.RaiseError("%s: %s can have at most %d items, got %d", function, option, outgoing.MaxAttachments, len(items))
@@ -63,7 +63,7 @@ func (s *Session) attachments(L *lua.LState, function, option string, v lua.LVal
 }
 
 // attachment converts one item of a list of attachments. where names the item in error messages.
-func (s *Session) attachment(L *lua.LState, where string, t *lua.LTable) outgoing.Attachment {
+func (s *Runtime) attachment(L *lua.LState, where string, t *lua.LTable) outgoing.Attachment {
 	text := func(name string) string { return textOption(L, where, name, t.RawGetString(name)) }
 	a := outgoing.Attachment{Field: text("field"), Filename: text("filename")}
 	file, content, storedType := text("file"), t.RawGetString("content"), ""
@@ -87,7 +87,7 @@ func (s *Session) attachment(L *lua.LState, where string, t *lua.LTable) outgoin
 
 // storedFile returns a reference to the current content of a file, and the file's media type. It raises an error if the file
 // does not exist.
-func (s *Session) storedFile(L *lua.LState, function, name string) (outgoing.Text, string) {
+func (s *Runtime) storedFile(L *lua.LState, function, name string) (outgoing.Text, string) {
 	engine.Charge(L, 64)
 	f := s.findFile(L, name)
 	if f == nil {
@@ -97,7 +97,7 @@ func (s *Session) storedFile(L *lua.LState, function, name string) (outgoing.Tex
 }
 
 // opener returns a function that opens the files in t as the call currently sees them, including files that the call has not yet committed.
-func (s *Session) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
+func (s *Runtime) opener(L *lua.LState, t outgoing.Text) outgoing.FileSource {
 	hashes, openers := map[string]string{}, map[string]model.Opener{}
 	for _, reference := range t.Files() {
 		if f := s.findFile(L, reference.Name); f != nil {

@@ -35,7 +35,7 @@ type cookie struct {
 }
 
 // cookies returns `call.cookies`. The table stays empty so that every assignment triggers __newindex.
-func cookies(_ *Session, L *lua.LState) lua.LValue {
+func cookies(_ *Runtime, L *lua.LState) lua.LValue {
 	t := L.CreateTable(0, 0)
 	t.Metatable = cookieMeta
 	return t
@@ -71,10 +71,10 @@ func readCookie(L *lua.LState) int {
 }
 
 // CookieRead reports whether the script read a cookie that the client sent with this call.
-func (s *Session) CookieRead() bool { return s.cookieRead }
+func (s *Runtime) CookieRead() bool { return s.cookieRead }
 
 // cookieName returns the name under which the browser stores a cookie.
-func (s *Session) cookieName(name string) string {
+func (s *Runtime) cookieName(name string) string {
 	if s.Request.Call.Secure {
 		return ownPrefix + name
 	}
@@ -176,7 +176,7 @@ func cookieOptions(L *lua.LState, c *http.Cookie, options *lua.LTable, wrong fun
 }
 
 // SetCookies returns the Set-Cookie headers for the cookies that the script set, sorted by cookie name.
-func (s *Session) SetCookies() (fields []model.Field) {
+func (s *Runtime) SetCookies() (fields []model.Field) {
 	if len(s.newCookies) == 0 {
 		return nil
 	}

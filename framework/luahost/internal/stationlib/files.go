@@ -41,7 +41,7 @@ func fileOf(L *lua.LState, function string) *storage.File {
 }
 
 // findFile returns the file with the given name, or nil if there is no such file.
-func (s *Session) findFile(L *lua.LState, name string) *storage.File {
+func (s *Runtime) findFile(L *lua.LState, name string) *storage.File {
 	return storageOp(L, func(ctx context.Context) (*storage.File, error) {
 		f, ok, err := s.Object.File(ctx, name)
 		if !ok {
@@ -193,7 +193,7 @@ func noFile(name string) *errs.Error {
 
 // FileResponse returns the file that a files.response value refers to, including any changes that the call made to the file.
 // It returns nil if v is not a files.response value.
-func (s *Session) FileResponse(ctx context.Context, v lua.LValue) (*storage.File, error) {
+func (s *Runtime) FileResponse(ctx context.Context, v lua.LValue) (*storage.File, error) {
 	u, ok := v.(*lua.LUserData)
 	if !ok {
 		return nil, nil

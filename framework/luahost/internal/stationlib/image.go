@@ -117,7 +117,7 @@ func resizeOptions(L *lua.LState, target string) imaging.Options {
 }
 
 // imageArg returns the image source that the first argument specifies. It returns an error if there is no such file.
-func (s *Session) imageArg(L *lua.LState, function string) (imageSource, error) {
+func (s *Runtime) imageArg(L *lua.LState, function string) (imageSource, error) {
 	engine.Charge(L, 1000)
 	switch v := L.Get(1).(type) {
 	case lua.LString:
@@ -143,7 +143,7 @@ func (s *Session) imageArg(L *lua.LState, function string) (imageSource, error) 
 }
 
 // inspect returns a description of the source image, or errs.Refused if the image is rejected.
-func (s *Session) inspect(L *lua.LState, source imageSource) (imaging.Info, error) {
+func (s *Runtime) inspect(L *lua.LState, source imageSource) (imaging.Info, error) {
 	type outcome struct {
 		info imaging.Info
 		err  error

@@ -31,7 +31,7 @@ func copyListenerOptions(L *lua.LState, options, subscription *lua.LTable) {
 }
 
 // optionsOf returns a subscription's options.
-func (s *Session) optionsOf(subscription *lua.LTable) (o events.Options, err *errs.Error) {
+func (s *Runtime) optionsOf(subscription *lua.LTable) (o events.Options, err *errs.Error) {
 	o.OnMessage = strings.Clone(lua.LVAsString(subscription.RawGetString("message")))
 	o.OnClose = strings.Clone(lua.LVAsString(subscription.RawGetString("close")))
 	for _, name := range []string{o.OnMessage, o.OnClose} {
@@ -95,7 +95,7 @@ func decodeOrNil(L *lua.LState, data []byte) lua.LValue {
 }
 
 // RunListener runs the current call, which is a model.ListenerCall. For a message, it publishes the reply and also returns it as JSON.
-func (s *Session) RunListener(L *lua.LState) (reply []byte, err error) {
+func (s *Runtime) RunListener(L *lua.LState) (reply []byte, err error) {
 	c := &s.Request.Call
 	if c.Method == model.CloseMethod {
 		// A new version may have dropped the function. After a deletion, a write would bring the instance back.
@@ -134,7 +134,7 @@ func (s *Session) RunListener(L *lua.LState) (reply []byte, err error) {
 }
 
 // callListener calls a message or close function and returns its first two results.
-func (s *Session) callListener(L *lua.LState, fn *lua.LFunction, message lua.LValue) (first, second lua.LValue) {
+func (s *Runtime) callListener(L *lua.LState, fn *lua.LFunction, message lua.LValue) (first, second lua.LValue) {
 	L.Push(fn)
 	L.Push(message)
 	L.Push(s.NewCall(L))

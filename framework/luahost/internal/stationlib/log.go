@@ -39,7 +39,7 @@ func logFunctions() map[string]lua.LGFunction {
 func printLog(L *lua.LState) int {
 	s := during(L, "print")
 	var b strings.Builder
-	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // Session.log rejects longer messages
+	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // Runtime.log rejects longer messages
 		if i > 1 {
 			b.WriteByte('\t')
 		}
@@ -51,7 +51,7 @@ func printLog(L *lua.LState) int {
 
 // log adds a log entry. It replaces invalid UTF-8 instead of rejecting it, because authors often log data that they
 // have not inspected yet.
-func (s *Session) log(L *lua.LState, level storage.Level, message string, fields lua.LValue) {
+func (s *Runtime) log(L *lua.LState, level storage.Level, message string, fields lua.LValue) {
 	engine.Charge(L, 16+len(message)/16)
 	if len(message) > s.Limits.Message {
 		engine.Abort(L, errs.New(errs.Limit, "log_message_limit",
@@ -104,7 +104,7 @@ func logQuery(L *lua.LState) int {
 }
 
 // logsPage fetches one page of entries and charges for it.
-func (s *Session) logsPage(L *lua.LState, q storage.LogsQuery) storage.LogsPage {
+func (s *Runtime) logsPage(L *lua.LState, q storage.LogsQuery) storage.LogsPage {
 	engine.Charge(L, 1000)
 	page, err := engine.Wait(L, func(ctx context.Context) (storage.LogsPage, error) { return s.Object.Logs(ctx, q) })
 	if errs.Is(err, errs.Invalid) {
@@ -135,7 +135,7 @@ func logRow(L *lua.LState, e *storage.Entry) *lua.LTable {
 }
 
 // logsQuery parses the options of log.query. It treats json.null as unset.
-func (s *Session) logsQuery(L *lua.LState, options *lua.LTable) (q storage.LogsQuery, limit int) {
+func (s *Runtime) logsQuery(L *lua.LState, options *lua.LTable) (q storage.LogsQuery, limit int) {
 	onlyOptions(L, "log.query", options, "level", "limit", "since", "before", "order", "cursor", "text", "fields")
 	limit = listLimit
 	for key, v := options.Next(lua.LNil); key != lua.LNil; key, v = options.Next(key) {
@@ -210,7 +210,7 @@ func logLevels(L *lua.LState, v lua.LValue) (found []storage.Level) {
 }
 
 // logFields converts a table of names and values to filters, sorted by name.
-func (s *Session) logFields(L *lua.LState, v lua.LValue) (filters []storage.FieldFilter) {
+func (s *Runtime) logFields(L *lua.LState, v lua.LValue) (filters []storage.FieldFilter) {
 	t, ok := v.(*lua.LTable)
 	if !ok {
 		L.RaiseError("log.query: fields must be a table, not a %s", luavalue.TypeName(v))

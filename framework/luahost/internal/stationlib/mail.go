@@ -75,14 +75,14 @@ func mailHeaders(L *lua.LState, function string, v lua.LValue) map[string]string
 }
 
 // warnMail writes a warning about m to the object's log.
-func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, cause error) {
+func (s *Runtime) warnMail(L *lua.LState, message string, m *outgoing.Mail, cause error) {
 	fields, err := json.Marshal(map[string]any{"error": cause.Error(), "to": m.Recipients(), "subject": m.Subject})
 	engine.Check(L, err)
 	engine.Check(L, s.Object.Log(storage.Warning, message, fields))
 }
 
 // admitMail returns an error if m cannot be sent. Otherwise it counts m toward the rate limit.
-func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
+func (s *Runtime) admitMail(L *lua.LState, m *outgoing.Mail) error {
 	if err := email.Check(m); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (s *Session) admitMail(L *lua.LState, m *outgoing.Mail) error {
 
 // reportUnsent reports a non-nil err to the operator and returns err. This function is not used for errors in an email's
 // content, because visitors routinely mistype addresses.
-func (s *Session) reportUnsent(err error) error {
+func (s *Runtime) reportUnsent(err error) error {
 	if err != nil {
 		s.Object.EmailRefused(err.Error())
 	}
@@ -119,7 +119,7 @@ func (s *Session) reportUnsent(err error) error {
 }
 
 // countRecipients adds n to the object's recipient count. It returns an error instead if that would exceed the hourly limit.
-func (s *Session) countRecipients(L *lua.LState, n int) error {
+func (s *Runtime) countRecipients(L *lua.LState, n int) error {
 	limit := s.Settings.Outgoing.MailRate
 	if n > limit {
 		return fmt.Errorf("the email has %d recipients, but the object is limited to %d email recipients per hour: "+

@@ -11,7 +11,7 @@ import (
 )
 
 // RunMigration calls a migration's function with the marker's cursor and returns the next marker.
-func (s *Session) RunMigration(L *lua.LState, m migration.Marker) (_ migration.Marker, err error) {
+func (s *Runtime) RunMigration(L *lua.LState, m migration.Marker) (_ migration.Marker, err error) {
 	cursor := lua.LNil
 	if m.Cursor != nil {
 		cursor, err = decode(L, m.Cursor)
@@ -56,7 +56,7 @@ func hasParameters(v lua.LValue) bool {
 // refuseInMigration aborts a migration that calls a function with effects or dependencies outside the object. Such functions are forbidden
 // because a batch may run more than once, and because it blocks all other calls while it runs. The script cannot catch the error, so a
 // migration cannot finish with part of its work skipped.
-func (s *Session) refuseInMigration(L *lua.LState, function string) {
+func (s *Runtime) refuseInMigration(L *lua.LState, function string) {
 	if s.Request.Call.Batch != nil {
 		engine.Abort(L, errs.New(errs.Script, "", "A migration cannot use %s. Schedule a job for that work.", function))
 	}

@@ -50,7 +50,7 @@ func route(L *lua.LState) int {
 }
 
 // Text returns the response for a route whose handler is a string.
-func (s *Session) Text(pattern string, text lua.LString) model.Result {
+func (s *Runtime) Text(pattern string, text lua.LString) model.Result {
 	header := s.texts[pattern]
 	if header == nil {
 		header = []model.Field{

@@ -58,7 +58,7 @@ func sentText(L *lua.LState, function, what string, v lua.LValue) outgoing.Text 
 }
 
 // reveal returns t with its secrets substituted, for use in computations. The result must never reach a script.
-func (s *Session) reveal(t outgoing.Text) string {
+func (s *Runtime) reveal(t outgoing.Text) string {
 	var b strings.Builder
 	for _, p := range t {
 		b.WriteString(p.Bytes + s.Settings.Outgoing.Secrets[p.Secret])

@@ -41,7 +41,7 @@ func testRequest(L *lua.LState) int {
 }
 
 // serveTest sends a request from the browser that the options select. It returns the response and the cookies that the response set.
-func (s *Session) serveTest(L *lua.LState, function string, r *http.Request, options *lua.LTable) (model.TestResponse, *lua.LTable) {
+func (s *Runtime) serveTest(L *lua.LState, function string, r *http.Request, options *lua.LTable) (model.TestResponse, *lua.LTable) {
 	visitor := options.RawGetString("visitor")
 	if visitor != lua.LNil && visitor.Type() != lua.LTBool {
 		L.RaiseError("%s: visitor must be true or false, not %s", function, luavalue.Shown(visitor))
@@ -73,7 +73,7 @@ func (s *Session) serveTest(L *lua.LState, function string, r *http.Request, opt
 }
 
 // newTestRequest returns the request that the arguments of test.request describe, without cookies.
-func (s *Session) newTestRequest(L *lua.LState, line string, options *lua.LTable) *http.Request {
+func (s *Runtime) newTestRequest(L *lua.LState, line string, options *lua.LTable) *http.Request {
 	method, target, _ := strings.Cut(line, " ")
 	address, err := url.ParseRequestURI(target)
 	if !slices.Contains(routes.Methods, method) || !strings.HasPrefix(target, "/") || err != nil {
@@ -111,7 +111,7 @@ func eachTestField(L *lua.LState, options *lua.LTable, option string, yield func
 }
 
 // testBody returns the body of a test's request, and the body's media type.
-func (s *Session) testBody(L *lua.LState, options *lua.LTable) (body, media string) {
+func (s *Runtime) testBody(L *lua.LState, options *lua.LTable) (body, media string) {
 	raw, value := options.RawGetString("body"), options.RawGetString("json")
 	fields, files := options.RawGetString("form"), options.RawGetString("files")
 	isForm := fields != lua.LNil || files != lua.LNil
@@ -224,7 +224,7 @@ type jarCookie struct {
 }
 
 // addTestCookies adds a browser's cookies to a request. Cookies in the cookies option replace those with the same name.
-func (s *Session) addTestCookies(L *lua.LState, r *http.Request, browser string, options *lua.LTable) {
+func (s *Runtime) addTestCookies(L *lua.LState, r *http.Request, browser string, options *lua.LTable) {
 	values, now := map[string]string{}, s.now()
 	for key, c := range s.test.jar {
 		if key.browser == browser && (c.expires.IsZero() || c.expires.After(now)) {
@@ -248,7 +248,7 @@ func (s *Session) addTestCookies(L *lua.LState, r *http.Request, browser string,
 }
 
 // storeTestCookies applies a response's Set-Cookie headers to a browser. It returns the values of the cookies that were set, by name.
-func (s *Session) storeTestCookies(L *lua.LState, browser string, header http.Header) *lua.LTable {
+func (s *Runtime) storeTestCookies(L *lua.LState, browser string, header http.Header) *lua.LTable {
 	set := map[string]lua.LValue{}
 	for _, line := range header["Set-Cookie"] {
 		c, err := http.ParseSetCookie(line)

@@ -22,39 +22,39 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// This file detects a station that has lost state or runs on two machines. Each start of a station begins a session
-// with a unique number. The station stores its session numbers, and its peers remember the last session number that they saw. If a
+// This file detects a station that has lost state or runs on two machines. Each start of a station begins a launch
+// with a unique number. The station stores its launch numbers, and its peers remember the last launch number that they saw. If a
 // station lacks state that a peer remembers, the station's data folder must be an older copy.
 
-// session is a session number. Later sessions have higher numbers.
-type session uint64
+// launch is a launch number. Later launches have higher numbers.
+type launch uint64
 
-// sessionRecord is the state that a station announces about itself, and that its peers remember.
-type sessionRecord struct {
-	Session session        `json:"session"` // zero from startup until the station hears from a peer
+// launchRecord is the state that a station announces about itself, and that its peers remember.
+type launchRecord struct {
+	Launch  launch         `json:"session"` // zero from startup until the station hears from a peer
 	VoterID string         `json:"voter_id"`
 	Stored  cluster.Stored `json:"stored"` // the end of the station's Raft log
 }
 
-// maxSessions is how many of its own sessions a station keeps.
-const maxSessions = 1000
+// maxLaunches is how many of its own launches a station keeps.
+const maxLaunches = 1000
 
-// sessionStore holds the sessions that belong to a voter ID. It is saved in a file next to the Raft log.
-type sessionStore struct {
+// launchStore holds the launches that belong to a voter ID. It is saved in a file next to the Raft log.
+type launchStore struct {
 	file string
 	mu   sync.Mutex
 
-	Sessions []session                    `json:"sessions"` // this station's sessions, oldest first
-	Peers    map[id.Station]sessionRecord `json:"others"`   // the latest record of each peer
+	Launches []launch                    `json:"sessions"` // this station's launches, oldest first
+	Peers    map[id.Station]launchRecord `json:"others"`   // the latest record of each peer
 
-	current   session // the current session; zero until start assigns it
-	changed   bool    // there are changes that have not been written to the file
-	fails     bool    // the last write failed, and the failure was logged
-	duplicate string  // address of the last machine that was logged for also using this station's key
+	current   launch // the current launch; zero until start assigns it
+	changed   bool   // there are changes that have not been written to the file
+	fails     bool   // the last write failed, and the failure was logged
+	duplicate string // address of the last machine that was logged for also using this station's key
 }
 
-func openSessionStore(file string) (*sessionStore, error) {
-	m := &sessionStore{file: file, Peers: map[id.Station]sessionRecord{}}
+func openLaunchStore(file string) (*launchStore, error) {
+	m := &launchStore{file: file, Peers: map[id.Station]launchRecord{}}
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
@@ -63,13 +63,13 @@ func openSessionStore(file string) (*sessionStore, error) {
 		err = json.Unmarshal(b, m)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the session file; delete it, and this station will get a new voter ID: %s: %w", file, err)
+		return nil, fmt.Errorf("cannot read the file of launches; delete it, and this station will get a new voter ID: %s: %w", file, err)
 	}
 	return m, nil
 }
 
-// write saves the session store to its file. The caller holds m.mu.
-func (m *sessionStore) write() error {
+// write saves the launch store to its file. The caller holds m.mu.
+func (m *launchStore) write() error {
 	b, err := json.Marshal(m)
 	if err == nil {
 		err = folder.ReplaceFile(m.file, b)
@@ -78,29 +78,29 @@ func (m *sessionStore) write() error {
 	return err
 }
 
-// start assigns the current session a number that is higher than the argument earlier and than all stored session numbers. The
+// start assigns the current launch a number that is higher than the argument earlier and than all stored launch numbers. The
 // caller holds m.mu.
-func (m *sessionStore) start(earlier session) error {
+func (m *launchStore) start(earlier launch) error {
 	if m.current != 0 {
 		return nil
 	}
-	if len(m.Sessions) > 0 {
-		earlier = max(earlier, m.Sessions[len(m.Sessions)-1])
+	if len(m.Launches) > 0 {
+		earlier = max(earlier, m.Launches[len(m.Launches)-1])
 	}
 	const perMilli = 1 << 20 // the low bits are random, in case two machines start at the same time
-	m.current = max(session(time.Now().UnixMilli()), earlier/perMilli+1)*perMilli + session(rand.Uint64N(perMilli))
-	before := m.Sessions
-	m.Sessions = append(slices.Clone(before[max(0, len(before)+1-maxSessions):]), m.current)
+	m.current = max(launch(time.Now().UnixMilli()), earlier/perMilli+1)*perMilli + launch(rand.Uint64N(perMilli))
+	before := m.Launches
+	m.Launches = append(slices.Clone(before[max(0, len(before)+1-maxLaunches):]), m.current)
 	err := m.write()
-	if err != nil && len(before) > 0 { // peers must not remember a session that is not on disk
-		m.Sessions, m.current = before, before[len(before)-1]
+	if err != nil && len(before) > 0 { // peers must not remember a launch that is not on disk
+		m.Launches, m.current = before, before[len(before)-1]
 	}
 	return err
 }
 
-// had reports whether s was a session of this station. The caller holds m.mu.
-func (m *sessionStore) had(s session) bool {
-	return slices.Contains(m.Sessions, s) || len(m.Sessions) == maxSessions && s < m.Sessions[0]
+// had reports whether s was a launch of this station. The caller holds m.mu.
+func (m *launchStore) had(s launch) bool {
+	return slices.Contains(m.Launches, s) || len(m.Launches) == maxLaunches && s < m.Launches[0]
 }
 
 // compare checks that this station has all the state that a peer remembers about it. Until the check passes, the two stations
@@ -111,21 +111,21 @@ func (n *Node) compare(ctx context.Context, o *peer, h *heartbeat) {
 	case <-n.ctx.Done():
 		return
 	}
-	n.sessions.mu.Lock()
-	if err := n.sessions.start(h.Knows.Session); err != nil {
-		n.log.Warn("cannot save the session number", "file", n.sessions.file, "error", err)
+	n.launches.mu.Lock()
+	if err := n.launches.start(h.Knows.Launch); err != nil {
+		n.log.Warn("cannot save the launch number", "file", n.launches.file, "error", err)
 	}
-	current, known := n.sessions.current, h.Knows
-	has := known.Session == 0 || known.Session == current ||
+	current, known := n.launches.current, h.Knows
+	has := known.Launch == 0 || known.Launch == current ||
 		known.VoterID != n.me.VoterID || h.Generation != n.me.Generation || // the record is about another voter
-		n.sessions.had(known.Session) && !n.opened.IsBehind(known.Stored)
-	n.sessions.mu.Unlock()
+		n.launches.had(known.Launch) && !n.opened.IsBehind(known.Stored)
+	n.launches.mu.Unlock()
 	yields := !has && !n.lostState.Load() && n.outvotes(ctx, o, h)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.compared, o.yields = has, yields
 	if has {
-		o.has = known.Session
+		o.has = known.Launch
 	}
 }
 
@@ -153,8 +153,8 @@ func (n *Node) outvotes(ctx context.Context, o *peer, h *heartbeat) bool {
 
 // retireVoterID withdraws this station from Raft until it gets a new voter ID.
 func (n *Node) retireVoterID(why string, args ...any) {
-	n.sessions.mu.Lock()
-	defer n.sessions.mu.Unlock()
+	n.launches.mu.Lock()
+	defer n.launches.mu.Unlock()
 	if n.lostState.Load() {
 		return
 	}
@@ -184,54 +184,54 @@ func (n *Node) remember(o *peer, h *heartbeat) {
 			"This station still has them, so it retires its voter ID and restarts from the leader's registry", "station", o.id)
 		return
 	}
-	m := n.sessions
+	m := n.launches
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old, now := m.Peers[o.id], h.Me
-	same := now.Session == old.Session
-	if now.Session == 0 || now == old || same && now.Stored.IsBehind(old.Stored) || !same && old.Session != 0 && h.Has != old.Session {
+	same := now.Launch == old.Launch
+	if now.Launch == 0 || now == old || same && now.Stored.IsBehind(old.Stored) || !same && old.Launch != 0 && h.Has != old.Launch {
 		return
 	}
 	m.Peers[o.id], m.changed = now, true
 	if !same {
-		n.persistSessions()
+		n.persistLaunches()
 	}
 }
 
-// persistSessions writes the session store if it has changed. The caller holds n.sessions.mu.
-func (n *Node) persistSessions() {
-	if !n.sessions.changed || n.shared != nil {
+// persistLaunches writes the launch store if it has changed. The caller holds n.launches.mu.
+func (n *Node) persistLaunches() {
+	if !n.launches.changed || n.shared != nil {
 		return
 	}
-	maps.DeleteFunc(n.sessions.Peers, func(name id.Station, _ sessionRecord) bool { _, known := n.Registry.Station(name); return !known })
-	err := n.sessions.write()
-	if err != nil && !n.sessions.fails {
-		n.log.Warn("cannot save the session records of peers; retrying every second",
-			"file", n.sessions.file, "error", err)
+	maps.DeleteFunc(n.launches.Peers, func(name id.Station, _ launchRecord) bool { _, known := n.Registry.Station(name); return !known })
+	err := n.launches.write()
+	if err != nil && !n.launches.fails {
+		n.log.Warn("cannot save the launch records of peers; retrying every second",
+			"file", n.launches.file, "error", err)
 	}
-	n.sessions.fails = err != nil
+	n.launches.fails = err != nil
 }
 
 // codeKeyInUse is the error code for a station that also runs on another machine.
 const codeKeyInUse = "key_in_use"
 
-// duplicateProbe asks a station whether a session is still running, because another process claims to be that station.
+// duplicateProbe asks a station whether a launch is still running, because another process claims to be that station.
 type duplicateProbe struct {
-	Session session `json:"session"`
-	Process uint64  `json:"process"` // the claiming process; see heartbeat.Process
-	Address string  `json:"address"` // address of the claiming process
-	Earlier bool    `json:"earlier"` // the claiming process started first and is responding, so the probed session must stop
+	Launch  launch `json:"session"`
+	Process uint64 `json:"process"` // the claiming process; see heartbeat.Process
+	Address string `json:"address"` // address of the claiming process
+	Earlier bool   `json:"earlier"` // the claiming process started first and is responding, so the probed launch must stop
 }
 
 // checkDuplicate returns an error if a heartbeat comes from a station that is already running on another machine.
 func (n *Node) checkDuplicate(ctx context.Context, o *peer, h *heartbeat) error {
 	o.mu.Lock()
-	was, at := o.session, o.location.Address
+	was, at := o.launch, o.location.Address
 	o.mu.Unlock()
-	now, from := h.Me.Session, h.Location.Address
+	now, from := h.Me.Launch, h.Location.Address
 	switch {
 	case was == 0, was == now:
-	case !o.runs(ctx, at, duplicateProbe{Session: was, Process: h.Process, Address: from}): // a normal restart
+	case !o.runs(ctx, at, duplicateProbe{Launch: was, Process: h.Process, Address: from}): // a normal restart
 	case now == 0 || now > was:
 		o.mu.Lock()
 		logged := o.refused == from // the second machine may be in a restart loop
@@ -242,17 +242,17 @@ func (n *Node) checkDuplicate(ctx context.Context, o *peer, h *heartbeat) error 
 				"station", o.id, "at", at, "refused", from)
 		}
 		return inUse(o.id, at)
-	case !o.runs(ctx, from, duplicateProbe{Session: now, Address: at}):
+	case !o.runs(ctx, from, duplicateProbe{Launch: now, Address: at}):
 		return errs.New(errs.Unavailable, "", "Station %q is already running on another machine.", o.id)
 	default: // the two machines were partitioned
 		n.log.Warn("two machines are running as the same station; rejecting the one that started later",
 			"station", o.id, "at", from, "refused", at)
-		o.runs(ctx, at, duplicateProbe{Session: was, Address: from, Earlier: true})
+		o.runs(ctx, at, duplicateProbe{Launch: was, Address: from, Earlier: true})
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if now != 0 {
-		o.session = now
+		o.launch = now
 	}
 	return nil
 }
@@ -261,7 +261,7 @@ func inUse(station id.Station, at string) *errs.Error {
 	return errs.New(errs.Conflict, codeKeyInUse, "Station %q is already running on another machine, at %s.", station, at)
 }
 
-// runs reports whether the peer's probed session responds at the given address.
+// runs reports whether the peer's probed launch responds at the given address.
 func (o *peer) runs(ctx context.Context, at string, t duplicateProbe) bool {
 	s, _ := o.node.Registry.Station(o.id)
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
@@ -282,19 +282,19 @@ func (n *Node) registerProbe(e *rpc.Endpoint) rpc.Func[id.Station, duplicateProb
 	return rpc.Register(e, "/twin", n.handleDuplicateProbe)
 }
 
-// handleDuplicateProbe reports whether the probed session is running on this station, in a process other than the claiming process.
+// handleDuplicateProbe reports whether the probed launch is running on this station, in a process other than the claiming process.
 func (n *Node) handleDuplicateProbe(_ context.Context, from id.Station, t duplicateProbe) (bool, error) {
-	n.sessions.mu.Lock()
-	defer n.sessions.mu.Unlock()
-	if t.Session != n.sessions.current || t.Process == n.process {
+	n.launches.mu.Lock()
+	defer n.launches.mu.Unlock()
+	if t.Launch != n.launches.current || t.Process == n.process {
 		return false, nil
 	}
 	if t.Earlier {
 		n.refuse(inUse(n.me.Station, t.Address))
 		return true, nil
 	}
-	if n.sessions.duplicate != t.Address {
-		n.sessions.duplicate = t.Address
+	if n.launches.duplicate != t.Address {
+		n.launches.duplicate = t.Address
 		n.log.Warn("another machine is using this station's key; the one that started later will stop",
 			"other", t.Address, "noticed_by", from)
 	}

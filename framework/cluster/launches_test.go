@@ -23,21 +23,21 @@ func (m *member) clone() *member {
 	return &member{t: m.t, folder: folder, settings: m.settings, consensus: m.consensus}
 }
 
-// session returns the current session number.
-func (m *member) session() session {
-	m.sessions.mu.Lock()
-	defer m.sessions.mu.Unlock()
-	return m.sessions.current
+// launch returns the current launch number.
+func (m *member) launch() launch {
+	m.launches.mu.Lock()
+	defer m.launches.mu.Unlock()
+	return m.launches.current
 }
 
-// remembers returns a condition that holds when m has stored the other member's latest session record.
+// remembers returns a condition that holds when m has stored the other member's latest launch record.
 func (m *member) remembers(other *member) func() bool {
 	return func() bool {
-		current := other.session()
-		m.sessions.mu.Lock()
-		defer m.sessions.mu.Unlock()
-		known := m.sessions.Peers[other.me.Station]
-		return current != 0 && known.Session == current && known.Stored == other.plugin.stored()
+		current := other.launch()
+		m.launches.mu.Lock()
+		defer m.launches.mu.Unlock()
+		known := m.launches.Peers[other.me.Station]
+		return current != 0 && known.Launch == current && known.Stored == other.plugin.stored()
 	}
 }
 
@@ -108,13 +108,13 @@ func TestTwoMachinesMeet(t *testing.T) {
 	a := bootstrap(t)
 	b := a.join()
 	a.until("station2 is connected", a.reaches("station2"))
-	// Cut b off in both directions: b accepts no connections while leaving, and cannot build a heartbeat without the session lock.
+	// Cut b off in both directions: b accepts no connections while leaving, and cannot build a heartbeat without the launch lock.
 	b.leaving.Store(true)
 	a.until("station2 is inactive", a.sees("station2", false))
-	b.sessions.mu.Lock()
+	b.launches.mu.Lock()
 	reconnect := sync.OnceFunc(func() {
 		b.leaving.Store(false)
-		b.sessions.mu.Unlock()
+		b.launches.mu.Unlock()
 	})
 	defer reconnect()
 	c := b.clone()
@@ -122,7 +122,7 @@ func TestTwoMachinesMeet(t *testing.T) {
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Fatalf("the second machine was rejected although the first one is unreachable: %v", err)
 	}
-	a.until("the second machine is accepted", func() bool { return a.peer("station2").state().session == c.session() })
+	a.until("the second machine is accepted", func() bool { return a.peer("station2").state().launch == c.launch() })
 	reconnect()
 	c.wantRejected(b)
 	a.until("the first machine serves again", func() bool { return a.canForward("station2") })
@@ -158,7 +158,7 @@ func TestQuickRestarts(t *testing.T) {
 func TestLostRaftLog(t *testing.T) {
 	t.Parallel()
 	for what, forget := range map[string]func(b *member) *member{
-		"folder from an earlier session": func(b *member) *member {
+		"folder from an earlier launch": func(b *member) *member {
 			b.kill()
 			older := b.clone()
 			b.start()
@@ -259,7 +259,7 @@ func TestOnlyVoterLosesLog(t *testing.T) {
 	a.settings.Join = b.port.Addr().String() // the station's registry may not be on disk yet
 	older := a.clone()
 	a.start()
-	b.until("it remembers the new session", b.remembers(a))
+	b.until("it remembers the new launch", b.remembers(a))
 	a.kill()
 	older.lossWindow = time.Hour // on a busy machine, the stations may take longer than peerTimeout to find each other
 	older.start()
@@ -269,13 +269,13 @@ func TestOnlyVoterLosesLog(t *testing.T) {
 	}
 }
 
-// TestSessionStore checks that session numbers increase despite wrong clocks and disk errors, and that the session list is bounded.
-func TestSessionStore(t *testing.T) {
+// TestLaunchStore checks that launch numbers increase despite wrong clocks and disk errors, and that the launch list is bounded.
+func TestLaunchStore(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "memory.json")
-	begin := func(earlier session) *sessionStore {
+	begin := func(earlier launch) *launchStore {
 		t.Helper()
-		m, err := openSessionStore(file)
+		m, err := openLaunchStore(file)
 		if err == nil {
 			err = m.start(earlier)
 		}
@@ -287,28 +287,28 @@ func TestSessionStore(t *testing.T) {
 	first := begin(0)
 	ahead := begin(1 << 62).current // as if a clock had been far ahead
 	if next := begin(0); next.current <= ahead || ahead <= 1<<62 || !next.had(first.current) || !next.had(ahead) || next.had(ahead+1) {
-		t.Errorf("wrong session order or history: %d, %d, %d", first.current, ahead, next.current)
+		t.Errorf("wrong launch order or history: %d, %d, %d", first.current, ahead, next.current)
 	}
 
 	full := begin(0)
-	for n := range session(maxSessions) {
-		full.Sessions = append(full.Sessions, full.current+n+1)
+	for n := range launch(maxLaunches) {
+		full.Launches = append(full.Launches, full.current+n+1)
 	}
 	if err := full.write(); err != nil {
 		t.Fatal(err)
 	}
 	m := begin(0)
-	if len(m.Sessions) != maxSessions || !m.had(first.current) || m.had(m.current-1) {
-		t.Errorf("the store has %d sessions, or remembers the wrong ones", len(m.Sessions))
+	if len(m.Launches) != maxLaunches || !m.had(first.current) || m.had(m.current-1) {
+		t.Errorf("the store has %d launches, or remembers the wrong ones", len(m.Launches))
 	}
 
-	m, err := openSessionStore(file)
+	m, err := openLaunchStore(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	last := m.Sessions[len(m.Sessions)-1]
+	last := m.Launches[len(m.Launches)-1]
 	m.file = filepath.Join(file, "no folder")
-	if err := m.start(0); err == nil || m.current != last || len(m.Sessions) != maxSessions {
-		t.Errorf("after a failed write: session = %d, error %v; want session %d and an error", m.current, err, last)
+	if err := m.start(0); err == nil || m.current != last || len(m.Launches) != maxLaunches {
+		t.Errorf("after a failed write: launch = %d, error %v; want launch %d and an error", m.current, err, last)
 	}
 }
