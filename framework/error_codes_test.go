@@ -62,12 +62,14 @@ var publicCodes = map[string]map[string]string{
 	},
 	"scripts": {
 		"bad_release":           "The files or options of a deployment are invalid.",
-		"checks_failed":         "A script of the release does not load, or one of its tests or migrations failed. Nothing was deployed.",
+		"checks_failed":         "A test of the release, or the dry run of a migration, failed. Nothing was changed.",
 		"deployment_conflict":   "The release would overwrite a file that was changed on the station. Pull the change, or force it.",
 		"deployment_unfinished": "A deployment is still being applied. The station finishes it as soon as storage allows.",
 		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions or static files are no longer stored.",
-		"past_migration":        "A deployment, undo or rollback would go back past a migration. Force it to do so anyway.",
 		"plan_changed":          "The station's sources or the release have changed since the plan was made. Nothing was deployed.",
+
+		"past_migration": "The script would run on data converted by a migration that it does not list. Force the change to do so anyway.",
+		"instance_loss":  "The change to `object.instances` could delete or strand data. Force the change to make it anyway.",
 
 		"cursor_unchanged": "A migration returned the cursor that it was called with, so it would never finish.",
 		"migrating":        "The object is migrating its data. Nothing was changed. Try again shortly.",

@@ -317,6 +317,9 @@ func (c *schemaChecker) checkRestore(t *testing.T) {
 	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`
 	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
 	to := open(t, "b.lua", `object = { access = "public", host = "a.example" } function GET() end`)
+	from.do("PUT", "/api/objects/c/source", `{"code": "function f() end function POST() schedule.after(60, 'f') end"}`).wantStatus(t, 200)
+	from.do("POST", "/objects/c", "").wantStatus(t, 204)
+	c.on(from).check(200, "PUT /api/objects/c/source", `{"code": "function GET() end"}`) // the job's function is gone
 	from.store.damaged = "lost"
 	file := from.do("GET", "/api/backup", "").body
 

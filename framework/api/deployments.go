@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	deploys "github.com/dbbasic/station/framework/deploy"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -79,7 +80,7 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 		Conflicts:    convertAll(p.Conflicts, toDeployConflict),
 		Problems:     convertAll(p.Problems, toDeployProblem),
 		ProblemCount: p.ProblemCount,
-		Notes:        orNil(convertAll(p.Notes(), toDeployNote)),
+		Notes:        toNotes(p.Notes()),
 		Warnings:     toWarnings(p.Warnings),
 		Prunable:     orEmpty(p.Prunable),
 		Disowned:     orNil(convertAll(p.Disowned, func(c *deploys.Change) string { return c.Path })),
@@ -236,13 +237,18 @@ func toPlannedChange(item *deploys.Item) apitypes.DeployChange {
 	if len(item.OrphanedJobs) > 0 {
 		c.OrphanedJobs = item.OrphanedJobs
 	}
+	if len(item.OrphanedMessages) > 0 {
+		c.OrphanedMessages = item.OrphanedMessages
+	}
 	for _, m := range item.Migrations {
 		c.Migrations = append(c.Migrations, apitypes.DeployMigration(m))
 	}
 	return c
 }
 
-func toDeployNote(n *deploys.Note) apitypes.DeployNote { return apitypes.DeployNote(*n) }
+func toNotes(notes []sources.Note) []apitypes.DeployNote {
+	return orNil(convertAll(notes, func(n *sources.Note) apitypes.DeployNote { return apitypes.DeployNote(*n) }))
+}
 
 func toDeployConflict(c *deploys.Conflict) apitypes.DeployConflict {
 	return apitypes.DeployConflict{

@@ -64,7 +64,7 @@ func HashOf(text string) string {
 }
 
 // findConflicts performs a three-way comparison of each file in a source: the last deployed text, the text on the station and the text in
-// the release. A source that was never deployed has no deployed text, so overwriting any of its files is a conflict.
+// the release. A source that was never deployed has no deployed text, so overwriting a file is a conflict unless the file was seeded.
 func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, server sources.Served) ([]Conflict, error) {
 	base, wasDeployed := p.state.Deployed[s.Object]
 	if server.Version == 0 {
@@ -97,7 +97,9 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, Conflict{Object: s.Object, Path: name, Version: v.Number, Author: v.Author, Time: v.Time})
+		if wasDeployed || v.Message != sources.SeedMessage {
+			all = append(all, Conflict{Object: s.Object, Path: name, Version: v.Number, Author: v.Author, Time: v.Time})
+		}
 	}
 	return all, nil
 }

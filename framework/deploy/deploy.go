@@ -12,15 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -37,21 +33,16 @@ var finishTime = 5 * time.Second
 
 // Options holds the dependencies of a Manager.
 type Options struct {
-	Sources    *sources.Manager
-	Migrations *migrate.Runner
-	Jobs       *scheduler.Admin
-	Cluster    membership.Cluster
-	RPC        *rpc.Endpoint      // nil on a standalone station
-	Local      *reserved.Table    // holds the records of a standalone station
-	Registry   *registry.Registry // holds the records of a cluster; nil on a standalone station
-	Log        *slog.Logger
+	Sources  *sources.Manager
+	Local    *reserved.Table    // holds the records of a standalone station
+	Registry *registry.Registry // holds the records of a cluster; nil on a standalone station
+	Log      *slog.Logger
 }
 
 // Manager plans and applies deployments. It is safe for concurrent use.
 type Manager struct {
 	Options
 	table    table
-	factsAt  rpc.Func[id.Station, factsQuery, facts]
 	checking chan struct{} // a semaphore
 	applying chan struct{} // a lock, held while a deployment is recorded and applied
 
@@ -65,9 +56,6 @@ type Manager struct {
 // New returns a Manager. Call Load before opening the sources, and Resume afterward.
 func New(o Options) *Manager {
 	m := &Manager{Options: o, table: o.Local, checking: make(chan struct{}, maxChecks), applying: make(chan struct{}, 1)}
-	m.factsAt = rpc.Register(o.RPC, "/deploy/facts", func(ctx context.Context, _ id.Station, q factsQuery) (facts, error) {
-		return m.localFacts(ctx, q)
-	})
 	if o.Registry != nil {
 		m.table = o.Registry.Deployments()
 	}
@@ -128,8 +116,8 @@ func (m *Manager) setStuck(why error) {
 // Deploy plans and checks a release as Plan does, and then puts the release into service. The result is nil if no sources change.
 //
 // If the error is errs.Unknown, the deployment might have been recorded, in which case the station will finish it. Any other error means
-// that nothing changed. Deploy returns errs.Conflict if the plan is not ready or does not match r.PlanID. It also returns any error from
-// Plan.
+// that nothing changed. Deploy returns errs.Source if the guard refuses a script, and errs.Conflict if the plan is otherwise not ready or
+// does not match r.PlanID. It also returns any error from Plan.
 func (m *Manager) Deploy(ctx context.Context, r Request) (*Deployment, error) {
 	p, err := m.plan(ctx, r, m.hasPassed(r.PlanID))
 	if err != nil {

@@ -64,7 +64,7 @@ func TestDeployAndUndo(t *testing.T) {
 	must(t, err)
 	want(t, "undone by", d.UndoneBy, 3)
 
-	s.refuse(deploy.Request{Undo: true}, "checks_failed") // outside.lua needs the module that the first deployment created
+	s.refuse(deploy.Request{Undo: true}, "source_invalid") // outside.lua needs the module that the first deployment created
 	must(t, s.Sources.Delete(t.Context(), "outside", ""))
 	want(t, "undoes", s.deploy(deploy.Request{Undo: true}).Undoes, 1)
 	want(t, "scripts folder", s.folder(), files{})
@@ -91,7 +91,7 @@ func TestFailedChecksChangeNothing(t *testing.T) {
 			t.Errorf("got the problems %v, want %q", p.Problems, problem)
 		}
 		r.PlanID = p.ID
-		s.refuse(r, "checks_failed")
+		s.refuse(r, map[deploy.Check]string{deploy.LoadCheck: "source_invalid", deploy.TestCheck: "checks_failed"}[p.Problems[0].Check])
 	}
 }
 
@@ -226,7 +226,7 @@ func TestHostNamesMove(t *testing.T) {
 	s.deploy(deploy.Request{Files: files{"a.lua": site("b.example"), "b.lua": site("a.example")}})
 	want(t, "swapped", owners(), "[b a]")
 	renamed := deploy.Request{Files: files{"a.lua": site("b.example"), "c.lua": site("a.example")}}
-	s.refuse(renamed, "checks_failed")
+	s.refuse(renamed, "source_invalid")
 	renamed.Prune = true
 	s.deploy(renamed)
 	want(t, "renamed", owners(), "[c a]")
@@ -265,7 +265,7 @@ func TestMigrations(t *testing.T) {
 
 	working := migrating("state.set('price', state.get('price', 0) * 100)")
 	want(t, "dry run", s.plan(working).Items[0].Migrations,
-		[]deploy.Migration{{Name: "to_cents", Batches: 1, Finished: true, KeysChanged: 1}})
+		[]sources.Migration{{Name: "to_cents", Batches: 1, Finished: true, KeysChanged: 1}})
 	want(t, "price after the dry run", s.get("a"), 2)
 	s.deploy(working)
 	until(t, "the migration has run", func() bool { return s.get("a") == "201" })

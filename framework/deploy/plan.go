@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -33,7 +34,7 @@ type Request struct {
 
 	Undo  bool // restore the sources from before the project's newest deployment that has not been undone
 	Prune bool // take sources out of service that the project deployed earlier but that are not in Files
-	Force bool // overwrite conflicts, and go back past a migration
+	Force bool // overwrite conflicts, and see sources.Publication
 
 	Author  string
 	Message string
@@ -75,7 +76,7 @@ type Plan struct {
 // Item is a planned Change.
 type Item struct {
 	Change
-	Impact
+	*sources.Impact
 	Files []string // for an update, the paths of the script and embedded files that differ
 	Uses  []string // paths of the changed modules that the object uses
 	Hosts []string // host names that the new version declares
@@ -107,10 +108,13 @@ func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, erro
 			p.Warnings = model.MergeWarnings(p.Warnings, p.steps[i].Warnings())
 		}
 	}
-	if err := m.guard(ctx, p, !passed); err != nil {
+	if passed || !p.Ready() {
+		return p, nil
+	}
+	if err := m.dryRun(ctx, p); err != nil {
 		return nil, err
 	}
-	if passed || !p.Ready() {
+	if !p.Ready() {
 		return p, nil
 	}
 	if err := m.test(ctx, p); err != nil {
@@ -175,7 +179,7 @@ func objectOf(path string) id.Object {
 	return object
 }
 
-// compare fills in the parts of a plan that depend only on the sources: the changes, the conflicts and the load errors.
+// compare fills in the parts of a plan that need no tests or dry runs: the changes, the conflicts and the guard's refusals.
 func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	if !p.request.Undo {
 		if p.set.Files, err = parseBundle(p.request.Files); err != nil {
@@ -196,7 +200,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	}
 	p.set.Message = p.request.Message
 	p.set.Force = p.request.Force
-	p.set.AllowUnused = true
+	p.set.Preview = true
 	if p.steps, err = m.Sources.Check(ctx, p.set); err != nil {
 		return err
 	}
@@ -219,11 +223,15 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	return nil
 }
 
-// addItem adds a step to a plan, along with the step's load error and conflicts. running is the source that the step replaces.
+// addItem adds a step to a plan, along with the step's refusal and conflicts. running is the source that the step replaces.
 func (m *Manager) addItem(ctx context.Context, p *Plan, s *sources.Step, running sources.Served, mentioned bool) (err error) {
 	item := newItem(s)
 	if s.Err != nil {
-		p.addProblem(LoadCheck, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
+		check := LoadCheck
+		if errors.Is(s.Err, sources.ErrNeedsForce) {
+			check = DataCheck
+		}
+		p.addProblem(check, s, "", errs.From(s.Err).Text(), errs.From(s.Err).Line)
 	}
 	var conflicts []Conflict
 	if mentioned && s.Action != sources.Keep {
@@ -326,6 +334,7 @@ var actions = map[sources.Action]Action{
 
 func newItem(s *sources.Step) Item {
 	item := Item{Change: Change{Object: s.Object, Path: s.Path, Action: actions[s.Action], Before: s.Before, After: s.Version}}
+	item.Impact = &s.Impact
 	if s.Action == sources.Update {
 		item.Files = differing(filesOf(s.Path, s.BeforeText), filesOf(s.Path, s.Text))
 	}
@@ -355,18 +364,21 @@ func (p *Plan) Changed() bool {
 // Ready reports whether the plan can be applied.
 func (p *Plan) Ready() bool { return p.obstacle() == nil }
 
+// Notes describes the effects of the plan on migrations, jobs and messages.
+func (p *Plan) Notes() []sources.Note { return p.steps.Notes(p.Ready()) }
+
 // obstacle returns the first reason why the plan cannot be applied, or nil.
 func (p *Plan) obstacle() error {
+	if err := p.steps.Err(); err != nil {
+		return err
+	}
 	if len(p.Problems) > 0 {
 		return errs.New(errs.Conflict, "checks_failed", "Nothing was changed, because a check failed. %s", &p.Problems[0])
 	}
-	if p.request.Force {
-		return nil
-	}
-	if len(p.Conflicts) > 0 {
+	if len(p.Conflicts) > 0 && !p.request.Force {
 		return p.Conflicts[0].err()
 	}
-	return p.pastMigration()
+	return nil
 }
 
 // deployment returns the record for the plan, or nil if nothing changes.

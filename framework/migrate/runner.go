@@ -40,12 +40,14 @@ type Program interface {
 	MayMigrate() bool
 }
 
+// Store is the part of storage that a Runner reads.
+type Store interface {
+	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
+}
+
 // Options configures a Runner. All fields are required.
 type Options struct {
 	Kernel *kernel.Dispatcher
-	Store  interface {
-		State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
-	}
 	// IsHome reports whether an object is assigned to this station.
 	IsHome func(object id.Object) bool
 	Log    *slog.Logger
@@ -56,6 +58,7 @@ type Options struct {
 // Runner is the station's kernel.Migrator. It is safe for concurrent use.
 type Runner struct {
 	Options
+	store      Store
 	ctx        context.Context
 	cancel     context.CancelFunc
 	started    chan struct{} // closed by Start
@@ -92,9 +95,10 @@ type failure struct {
 	pause time.Duration // the delay before the next attempt
 }
 
-// New returns a Runner that runs nothing until Start is called. The caller must Close the Runner.
-func New() *Runner {
+// New returns a Runner that runs nothing until Start is called, but can already report the Status. The caller must Close the Runner.
+func New(store Store) *Runner {
 	r := &Runner{
+		store:      store,
 		started:    make(chan struct{}),
 		background: make(chan struct{}, maxBackground),
 		workers:    map[id.Object]*worker{},

@@ -86,7 +86,7 @@ func (r *Runner) stored(ctx context.Context, object id.Object) (storedMarkers, e
 	markers := storedMarkers{}
 	q := storage.StateQuery{Object: object, Prefix: keyspace.Migration, Limit: storage.MaxPage}
 	for {
-		page, err := r.Store.State(ctx, q)
+		page, err := r.store.State(ctx, q)
 		if err != nil {
 			return nil, err
 		}

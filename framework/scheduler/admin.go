@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -239,12 +240,18 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 	return err
 }
 
-// WaitingByFunction counts the waiting jobs of an object and its instances by the function that they call. It ignores schedules, which
-// change with the script. It reads one page of instances, and reports whether there may be more.
-func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object) (counts map[string]int, more bool, err error) {
+// Waiting counts the work that is waiting for an object and its instances, by the function that it calls.
+type Waiting struct {
+	Jobs     map[string]int // without schedules, which change with the script
+	Messages map[string]int
+	Caveats  []string // sentences that explain why the counts may be too low
+}
+
+// WaitingByFunction counts the jobs of an object and one page of its instances. withMessages adds the messages that are sent to them.
+func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object, withMessages bool) (w Waiting, err error) {
 	page, err := a.Store.Objects(ctx, storage.ObjectsQuery{Prefix: instance.Prefix(object), Limit: storage.MaxPage})
 	if err != nil {
-		return nil, false, err
+		return w, err
 	}
 	names := []id.Object{object}
 	for _, info := range page {
@@ -252,20 +259,59 @@ func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object) (counts
 			names = append(names, info.Object)
 		}
 	}
-	counts = map[string]int{}
+	w.Jobs, w.Messages = map[string]int{}, map[string]int{}
 	for _, name := range names {
 		q := storage.StateQuery{Object: name, Prefix: keyspace.Reserved, Limit: math.MaxInt}
 		_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
 			if j.Run != "" && j.Schedule == nil && !j.GaveUp {
-				counts[j.Run]++
+				w.Jobs[j.Run]++
 			}
 			return !j.GaveUp // waiting jobs precede failed ones
 		})
 		if err != nil {
-			return nil, false, err
+			return w, err
 		}
 	}
-	return counts, len(page) == storage.MaxPage, nil
+	if len(page) == storage.MaxPage {
+		w.Caveats = append(w.Caveats, fmt.Sprintf("Jobs were counted in only the first %d instances.", storage.MaxPage))
+	}
+	if withMessages {
+		err = a.countMessages(ctx, object, &w)
+	}
+	return w, err
+}
+
+// countMessages counts up to a page of the messages that are queued for a script. Only senders record a message, so it searches the first
+// page of the objects that have work due.
+func (a *Admin) countMessages(ctx context.Context, script id.Object, w *Waiting) error {
+	senders, err := a.Store.Due(ctx, storage.DueQuery{Until: math.MaxInt64, Limit: storage.MaxPage})
+	if err != nil {
+		return err
+	}
+	left, partial := storage.MaxPage, len(senders) == storage.MaxPage
+	for _, sender := range senders {
+		prefixes := []string{messages.Queue(script).Prefix(), keyspace.Outbox + instance.Prefix(script)}
+		if sender.Object.Script() == script {
+			prefixes = append(prefixes, messages.Self.Prefix())
+		}
+		for i := 0; i < len(prefixes) && left > 0; i++ {
+			page, err := a.Store.State(ctx, storage.StateQuery{Object: sender.Object, Prefix: prefixes[i], Limit: left})
+			if err != nil && !errs.Is(err, errs.Corrupt) { // a damaged sender must not hide the others
+				return err
+			}
+			left -= len(page.Items)
+			partial = partial || err != nil || page.Next != "" || left == 0
+			for _, row := range page.Items {
+				if m, ok := messages.Parse(row.Key, row.Value); ok && m.Run != instance.DeleteMessage {
+					w.Messages[m.Run]++
+				}
+			}
+		}
+	}
+	if partial {
+		w.Caveats = append(w.Caveats, fmt.Sprintf("At most %d queued messages were counted, in at most %[1]d objects.", storage.MaxPage))
+	}
+	return nil
 }
 
 // shortPayload is the maximum size, in bytes, of a payload that is included in a job listing.

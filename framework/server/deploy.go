@@ -9,14 +9,10 @@ import (
 
 func (s *Server) createDeploy() part {
 	s.Deploy = deploy.New(deploy.Options{
-		Sources:    s.Sources,
-		Migrations: s.Migrations,
-		Jobs:       s.Jobs,
-		Cluster:    s.Cluster,
-		RPC:        s.peers,
-		Local:      s.table("deployments"),
-		Registry:   s.Sources.Registry,
-		Log:        s.log,
+		Sources:  s.Sources,
+		Local:    s.table("deployments"),
+		Registry: s.Sources.Registry,
+		Log:      s.log,
 	})
 	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons}
 }

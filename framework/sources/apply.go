@@ -75,6 +75,7 @@ func (o *Manager) applyHere(ctx context.Context, set ChangeSet) (Plan, error) {
 	} else if err != nil {
 		return plan, err
 	}
+	o.logNotes(plan.Notes(false))
 	return plan, o.relinkObjects(ctx)
 }
 

@@ -25,8 +25,9 @@ type ChangeSet struct {
 	Message string
 	Force   bool // as in Publication
 
-	// AllowUnused turns a module's load error into a warning if the module compiles and no script requires it.
-	AllowUnused bool
+	// Preview lists the pending and finished migrations in each Impact. It also turns a module's load error into a warning if the module
+	// compiles and no script requires it.
+	Preview bool
 
 	ifAbsent bool // as in Publication, for a set with one file
 }
@@ -58,6 +59,7 @@ type Step struct {
 	// Served is the source as it will be after the step. Served.Script is linked with the modules as they will be after the whole plan; it
 	// is nil for a module or a removal. In a plan returned by Check, Version is the version number that the source is expected to receive.
 	Served
+	Impact
 	Action     Action
 	Before     uint64 // version in service before the step; 0 if there is none
 	BeforeHash string
@@ -66,11 +68,13 @@ type Step struct {
 	Held       bool     // the object was rolled back to older modules, which this step replaces
 	Err        error    // errs.Source if the step is not possible
 
+	verdict verdict       // see guard
+	listed  bool          // the script is one of ChangeSet.Files
 	outside bool          // the ChangeSet does not mention the object, which uses one of its modules
 	holds   []storage.Use // see File.Holds
 	program *Script       // Script, or for a module a stub that requires it
 	hosts   []string      // host names that the script declares
-	unused  error         // why an unused module does not load; see ChangeSet.AllowUnused
+	unused  error         // why an unused module does not load; see ChangeSet.Preview
 	noHosts bool          // see storage.Version.NoHosts
 }
 
@@ -163,7 +167,6 @@ type planner struct {
 	all     map[id.Object]Served
 	present modules // the modules before the change
 	next    modules // the modules after the change
-	force   bool    // see ChangeSet
 }
 
 // newPlanner takes a snapshot of the sources. The caller holds o.linking.
@@ -177,7 +180,6 @@ func (o *Manager) newPlanner() *planner {
 }
 
 func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
-	c.force = set.Force
 	var steps []*Step
 	for _, f := range set.Files {
 		s, err := c.save(ctx, f)
@@ -198,12 +200,23 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 		}
 	}
 	steps = append(steps, c.users(steps)...)
-	if err := forEachParallel(ctx, steps, c.load); err != nil {
+	if err := forEachParallel(ctx, steps, c.link); err != nil {
 		return nil, err
 	}
-	if set.AllowUnused {
-		c.allowUnused(steps)
+	slices.SortFunc(steps, func(a, b *Step) int {
+		switch {
+		case IsModule(a.Object) == IsModule(b.Object):
+			return strings.Compare(a.Path, b.Path)
+		case IsModule(a.Object):
+			return -1
+		}
+		return 1
+	})
+	release, err := c.o.guard(ctx, steps, terms{force: set.Force, preview: set.Preview})
+	if err != nil {
+		return nil, err
 	}
+	release() // Apply blocks all saves, and a deployment checks that there were none
 	var plan Plan
 	for _, s := range steps {
 		// Ignore the error of an object outside the set if that object already failed to load with the newest modules. Otherwise, it would
@@ -213,26 +226,15 @@ func (c *planner) plan(ctx context.Context, set ChangeSet) (Plan, error) {
 			plan = append(plan, *s)
 		}
 	}
-	slices.SortFunc(plan, func(a, b Step) int {
-		switch {
-		case IsModule(a.Object) == IsModule(b.Object):
-			return strings.Compare(a.Path, b.Path)
-		case IsModule(a.Object):
-			return -1
-		}
-		return 1
-	})
-	if c.o.started.IsZero() { // see install
-		return plan, nil
-	}
-	return plan, c.o.Sites.checkHosts(ctx, plan)
+	return plan, nil
 }
 
 // allowUnused clears the load errors of the modules that no script requires. A script that requires a changed module always has a step.
-func (c *planner) allowUnused(steps []*Step) {
+func allowUnused(steps []*Step) {
 	failed := map[string]*Step{}
 	for _, s := range steps {
-		if name := locationOf(s.Object, s.Path).module; name != "" && s.Err != nil && s.program != nil && c.next.newest[name].Err == nil {
+		name := locationOf(s.Object, s.Path).module
+		if name != "" && s.Err != nil && s.program != nil && s.program.modules[name].Err == nil {
 			failed[name] = s
 		}
 	}
@@ -263,7 +265,7 @@ func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 	object, module, _ := scriptpath.Name(f.Path)
 	s := c.step(object)
 	at := location{object, module, cmp.Or(s.Path, f.Path)} // a script that is in service keeps its path
-	s.Served, s.holds = at.served(s.Before, storage.Hash(f.Source), f.Source), f.Holds
+	s.Served, s.holds, s.listed = at.served(s.Before, storage.Hash(f.Source), f.Source), f.Holds, true
 	if module != "" && at.path != f.Path {
 		s.Err = errs.New(errs.Source, "", "%s: %v", f.Path, scriptpath.Twice{Object: object, Path: f.Path, Other: at.path})
 		return s, nil
@@ -320,8 +322,8 @@ func (c *planner) users(steps []*Step) (users []*Step) {
 	return users
 }
 
-// load loads a step's source with the modules in c.next and fills in the rest of the step.
-func (c *planner) load(ctx context.Context, s *Step) (err error) {
+// link links a step's source with the modules in c.next, and records the modules that change.
+func (c *planner) link(ctx context.Context, s *Step) error {
 	at := locationOf(s.Object, s.Path)
 	if s.Action == Remove || s.Err != nil {
 		return nil //nolint:nilerr // the plan reports s.Err
@@ -329,6 +331,7 @@ func (c *planner) load(ctx context.Context, s *Step) (err error) {
 	switch {
 	case at.module != "":
 		s.program = c.o.linked(at.path, luahost.Naming(at.module), c.next.newest)
+		return nil
 	case s.holds != nil:
 		held, _, err := c.o.modulesOf(ctx, s.Text, s.holds)
 		if err != nil {
@@ -340,15 +343,7 @@ func (c *planner) load(ctx context.Context, s *Step) (err error) {
 		s.program = c.o.linked(at.path, s.Text, c.next.newest)
 		s.Script = s.program
 	}
-	if err := c.o.Kernel.Occupy(ctx, func(func()) { s.hosts, s.Err = s.program.check() }); err != nil {
-		return err
-	}
-	if s.Err != nil && !errs.Is(s.Err, errs.Source) {
-		return s.Err
-	}
-	if at.module != "" {
-		return nil
-	}
+	_, s.Err = s.program.compile()
 	was := c.all[s.Object]
 	s.uses = c.next.uses(s.program)
 	if s.holds != nil {
@@ -363,16 +358,8 @@ func (c *planner) load(ctx context.Context, s *Step) (err error) {
 	if s.Action == Keep && !slices.Equal(s.uses, was.uses) {
 		s.Action, s.Version = Relink, s.Before+1
 	}
-	if s.Err == nil && s.Action != Keep {
-		if s.Err = c.o.checkInstances(ctx, at, s.program, c.force); s.Err != nil && !errs.Is(s.Err, errs.Source) {
-			return s.Err
-		}
-	}
 	s.Held = c.present.holds(was.uses)
-	if len(s.hosts) > 0 {
-		s.noHosts, err = c.o.Sites.inheritsNoHosts(ctx, s.Object, s.Hash)
-	}
-	return err
+	return nil
 }
 
 // maxNamed is the maximum number of objects that an error message lists.

@@ -316,3 +316,21 @@ func TestPublishWaitsForNewerFile(t *testing.T) {
 	s[1].Must(s[1].Put("shop", shows("new", "page.html")))
 	expectAll(s, "shop", "new new")
 }
+
+// TestGuardOnLaggingStation checks that a save is never compared with an outdated version.
+func TestGuardOnLaggingStation(t *testing.T) {
+	s := serverCluster(t, clustertest.NewMemory(), 2, "shop.lua", returns("one"))
+	expectAll(s, "shop", "one")
+	s[1].Has("shop")
+	s[1].Pause()
+	s[0].Must(s[0].Put("shop", returns("two")+"\nobject.migrations = { 'm' } function m() end"))
+	s[1].Until("the registry has the migration", func() bool { return s[1].Behind("shop") })
+	if err := s[1].Put("shop", returns("three")); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("got %v, want Unavailable", err)
+	}
+	s[1].Resume()
+	s[1].Until("the station has caught up", func() bool { return !s[1].Behind("shop") })
+	if err := s[1].Put("shop", returns("three")); err == nil || errs.From(err).Code != "past_migration" {
+		t.Errorf("got %v, want past_migration", err)
+	}
+}

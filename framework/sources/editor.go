@@ -74,6 +74,9 @@ func (e Editor) head(object id.Object) Head {
 // ErrOutdated means that the stored code has changed since Editor.Head was called.
 var ErrOutdated = errors.New("the stored code has changed")
 
+// SeedMessage is the message of the versions that filled empty storage from a server's scripts folder.
+const SeedMessage = "Seeded from the scripts folder"
+
 // Edit is a change to a file.
 type Edit struct {
 	Object  id.Object
@@ -84,8 +87,8 @@ type Edit struct {
 }
 
 // Save stores an edit and returns the version that is now in service, or 0 after a removal. A module is saved even if scripts do not load
-// with it; they keep the older version. Save returns ErrOutdated, errs.Source if the text does not load, or an error from storage or the
-// registry.
+// with it; they keep the older version. Save returns ErrOutdated, errs.Source if the guard refuses the text, or an error from storage or
+// the registry.
 func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 	m, at := e.m, locationOf(edit.Object, edit.Path)
 	defer m.lock(at)()
@@ -115,7 +118,7 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 	if known := m.registered(at.object); known.Deleted { // this station may never have had the object
 		info.Head = max(info.Head, known.Version.Number)
 	}
-	done, err := m.install(ctx, at, at.edit(info.Head, v), p, false)
+	done, err := m.install(ctx, at, at.edit(info.Head, v), p, terms{})
 	if err != nil {
 		return 0, err
 	}
@@ -182,7 +185,7 @@ func (e Editor) Resolve(ctx context.Context, object id.Object) error {
 	case heldBack && !m.modules.have(s.uses):
 		v, err := headOf(ctx, m.Store, object)
 		if err == nil && (!m.modules.holds(s.uses) || v.Author == "station") { // otherwise an operator chose the modules, not relinkOne
-			err = m.useNewestModules(ctx, s)
+			err = m.useNewestModules(ctx, s, terms{})
 		}
 		if err != nil {
 			return err

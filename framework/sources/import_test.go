@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -105,7 +106,8 @@ func TestExportImport(t *testing.T) {
 	}
 	whole := b.Export("a")
 	done, err := b.ImportAs("b", whole)
-	if want := (sources.Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
+	want := sources.Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}
+	if err != nil || !reflect.DeepEqual(done, want) {
 		t.Fatalf("%+v, %v, want %+v", done, err, want)
 	}
 	if got := b.Get("b"); got != "3" {

@@ -2,6 +2,7 @@ package sources_test
 
 import (
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -50,7 +51,7 @@ func TestPublish(t *testing.T) {
 	}
 
 	done, err := publish(sources.Publication{Object: "a", Text: []byte(returns("two")), IfMatch: storage.Hash([]byte(returns("one")))})
-	if err != nil || done != (sources.Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Created: true}) {
+	if err != nil || !reflect.DeepEqual(done, sources.Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Created: true}) {
 		t.Errorf("%+v, %v", done, err)
 	}
 	b.Expect("a", "two")

@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,12 +21,12 @@ type Release struct {
 	gainers map[id.Object]bool // objects that gain a host name; they switch first, so that the name is served without a gap
 }
 
-// NewRelease returns a Release with the versions that a plan stores and the sources that it removes. The plan must have no errors.
+// NewRelease returns a Release with the versions that a plan stores and the sources that it removes. The plan must have passed the guard.
 func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message string) (r *Release, err error) {
 	r = &Release{gainers: map[id.Object]bool{}}
 	now := time.Now().UTC().Truncate(time.Microsecond)
 	for _, s := range plan {
-		if err := o.checkNotImporting(s.Object); err != nil {
+		if err := cmp.Or(s.verdict.check(s.Object, s.Hash), o.checkNotImporting(s.Object)); err != nil {
 			return nil, err
 		}
 		v := storage.Version{

@@ -64,7 +64,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	case t.Kind == Pending && t.Hash != s.Hash && t.Hash != "":
 		return errs.New(errs.Unavailable, "", "The edit to %s has not been stored yet.", s.Path)
 	case !o.Errors.fileIsRefused(s.Object):
-		return o.useNewestModules(ctx, s)
+		return o.useNewestModules(ctx, s, terms{})
 	case o.Registry == nil:
 		return nil
 	}
@@ -73,9 +73,9 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	return o.repin(ctx, s, o.modules.holding(s.uses), "Keeps its modules, because "+s.Path+" does not load")
 }
 
-// useNewestModules saves a new version of an object that uses the newest modules. If the script does not load with those modules, the
+// useNewestModules saves a new version of an object that uses the newest modules. If the guard refuses that version, the
 // object keeps its current version and reports the error.
-func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
+func (o *Manager) useNewestModules(ctx context.Context, s Served, how terms) error {
 	at := location{object: s.Object, path: s.Path}
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -87,11 +87,11 @@ func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 		err = o.checkModuleFiles(p)
 		if err == nil {
 			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
-			_, err = o.install(ctx, at, e, p, false)
+			_, err = o.install(ctx, at, e, p, how)
 		}
 	}
 	if errs.Is(err, errs.Source) {
-		t := Refusal(s.Path, s.Hash, err)
+		t := Refusal(s.Path, s.Hash, err, fmt.Sprintf("station source %s | station save %[1]s - --force", s.Object))
 		t.Serving = s.Version
 		o.Errors.report(ctx, inStorage, at, t)
 		return nil
@@ -176,7 +176,7 @@ func (o *Manager) repin(ctx context.Context, s Served, uses []storage.Use, messa
 	}
 	at := location{object: s.Object, path: s.Path}
 	v := storage.Version{Author: "station", Message: message, Hash: s.Hash, Uses: uses, Text: s.Text}
-	done, err := o.nextVersion(ctx, at.edit(info.Head, v))
+	done, err := o.nextVersion(ctx, at.edit(info.Head, v), o.sameCode(s.Object, v))
 	switch {
 	case err != nil:
 		return err

@@ -81,7 +81,7 @@ func (c *moduleChange) hold(ctx context.Context, s Served, final uint64) error {
 // release updates the pin of an object that was using the text that the module has kept.
 func (c *moduleChange) release(ctx context.Context, s Served) error {
 	i := slices.IndexFunc(s.uses, func(u storage.Use) bool { return u.Module == c.at.object && u.Version == c.was.Version })
-	if i < 0 {
+	if i < 0 || s.uses[i].Hash != c.was.Hash {
 		return nil
 	}
 	uses := slices.Clone(s.uses)
@@ -97,7 +97,7 @@ func (c *moduleChange) next(ctx context.Context, v storage.Version, path string)
 	if !v.Time.IsZero() {
 		e.Version.Time = v.Time
 	}
-	done, err := c.o.nextVersion(ctx, e)
+	done, err := c.o.nextVersion(ctx, e, c.o.sameCode(e.Object, v))
 	if err == nil {
 		c.head = done.Version.Number
 	}

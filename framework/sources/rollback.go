@@ -50,13 +50,17 @@ func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version u
 	if err != nil {
 		return nil, err
 	}
+	if o.Behind(object) {
+		o.awaitSources(ctx)
+	}
 	o.linking.RLock()
 	uses, _, err := o.restoredUses(ctx, v)
 	o.linking.RUnlock()
 	if err != nil {
 		return nil, err
 	}
-	plan, err := o.Check(ctx, ChangeSet{Files: []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}, Force: force})
+	files := []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}
+	plan, err := o.Check(ctx, ChangeSet{Files: files, Force: force, Preview: true})
 	return plan, cmp.Or(err, plan.explain())
 }
 

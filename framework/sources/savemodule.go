@@ -45,7 +45,7 @@ func (o *Manager) moduleFile(p Publication) (File, error) {
 }
 
 // saveModule stores f as the newest version of the publication's module and updates the objects that use the module. It returns errs.Source
-// if the module or one of those objects would not load.
+// if the guard refuses the module or one of those objects.
 func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Published, error) {
 	f.IfMatch = p.IfMatch
 	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, Force: p.Force, ifAbsent: p.IfAbsent}
@@ -57,5 +57,7 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 		return Published{}, cmp.Or(plan.explain(), err)
 	}
 	module := &plan[0]
-	return Published{Version: module.Version, Hash: module.Hash, Created: module.Action != Keep, Relinked: len(plan) - 1}, nil
+	done := Published{Version: module.Version, Hash: module.Hash, Created: module.Action != Keep, Relinked: len(plan) - 1}
+	done.Notes = plan.Notes(false)
+	return done, nil
 }

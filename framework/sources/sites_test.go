@@ -108,12 +108,12 @@ func TestNamesSavedAtOnce(t *testing.T) {
 
 // TestDuplicateName checks that if two objects declare the same host name at startup, the older object gets it and the clash is logged.
 func TestDuplicateName(t *testing.T) {
-	b := newWorkspace(t, "z_older.lua", returns("one"))
-	b.Must(b.Put("a_younger", returns("two")))
+	const text = `object.access = "public" object.host = env.get("HOST") function GET() end`
+	b := newWorkspace(t, "z_older.lua", text)
+	b.Must(b.Put("a_younger", text))
 	b.Settle()
 	b.Crash()
-	b.Write("z_older.lua", withHost("'shop.example.com'", "older"))
-	b.Write("a_younger.lua", withHost("'shop.example.com'", "younger"))
+	b.Env = map[string]string{"HOST": "shop.example.com"}
 	for range 2 {
 		b.Output = &workspacetest.LockedLog{}
 		b.Boot()
@@ -129,6 +129,18 @@ func TestDuplicateName(t *testing.T) {
 	b.WantSite("shop.example.com", "z_older")
 	b.Must(b.Delete(t.Context(), "z_older", ""))
 	b.WantSite("shop.example.com", "a_younger")
+}
+
+// TestNamesSwappedWhileStopped checks that files which the guard refuses one at a time go live together after the start.
+func TestNamesSwappedWhileStopped(t *testing.T) {
+	b := newWorkspace(t, "a.lua", withHost("'a.example.com'", "a"), "b.lua", withHost("'b.example.com'", "b"))
+	b.Crash()
+	b.Write("a.lua", withHost("'b.example.com'", "a"))
+	b.Write("b.lua", withHost("'a.example.com'", "b"))
+	b.Boot()
+	b.Until("both files are live", func() bool { return len(b.Errors.All()) == 0 })
+	b.WantSite("a.example.com", "b")
+	b.WantSite("b.example.com", "a")
 }
 
 // occupy holds the fixture's only script slot until release is called.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -32,6 +33,8 @@ type SourceError struct {
 
 	// Superseded means that an operator has saved or removed the object since this error was reported for its file.
 	Superseded bool
+	// Forcible means that the script loads, and that force would put it into service.
+	Forcible bool
 }
 
 // SourceErrorKind classifies a SourceError.
@@ -39,17 +42,21 @@ type SourceErrorKind string
 
 // The kinds of source errors.
 const (
-	Refused  SourceErrorKind = "refused"  // the file does not compile or load, or the object already has another file
+	Refused  SourceErrorKind = "refused"  // the guard refuses the file, or the object already has another file
 	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
 	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; the station will retry
 	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
 )
 
-// Refusal returns the source error for a script or module that does not load.
-func Refusal(path, hash string, why error) SourceError {
+// Refusal returns the source error for a script or module that was refused. If force would help, the message ends with command.
+func Refusal(path, hash string, why error, command string) SourceError {
 	e := errs.From(why)
 	file, line, message := luahost.Place(e.Text())
-	return SourceError{Kind: Refused, Hash: hash, File: cmp.Or(file, path), Line: cmp.Or(line, e.Line), Message: message}
+	t := SourceError{Kind: Refused, Hash: hash, File: cmp.Or(file, path), Line: cmp.Or(line, e.Line), Message: message}
+	if errors.Is(why, ErrNeedsForce) {
+		t.Message, t.Forcible = message+": "+command, true
+	}
+	return t
 }
 
 // origin is the code that a source error is about. An object can have one error of each origin.
@@ -104,6 +111,9 @@ func (e *Errors) report(ctx context.Context, from origin, at location, t SourceE
 	}[t.Kind]
 	if t.Kind == Pending && t.Serving > 0 {
 		log, message = e.log.Warn, "script is not live yet; retrying"
+	}
+	if t.Forcible {
+		message = "script does not fit the stored data"
 	}
 	text := t.place() + ": " + t.Message
 	if at.module != "" {
@@ -186,6 +196,9 @@ func (e *Errors) HealthReasons(context.Context) (all []health.Reason) {
 		}
 		r.Problem = fmt.Sprintf("The script file for %s is not live (%s), and %s. The error is in %s.", object, t.Kind, serves, t.place())
 		r.Advice = `Run "station check" in the station's folder for details.`
+		if t.Forcible { // a check of the folder cannot see the data
+			r.Advice = fmt.Sprintf(`Run "station logs %s" for details.`, object)
+		}
 		all = append(all, r)
 	}
 	return all

@@ -28,6 +28,7 @@ func Seed(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+	w.message = sources.SeedMessage
 	interrupted := o.Table.Record(seedingKey) != nil
 	if !interrupted && !w.editor.IsFirstStart() {
 		return nil

@@ -2,10 +2,12 @@ package workspace
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -203,7 +205,7 @@ func (c *comparison) push(ctx context.Context) error {
 		}
 	}
 	edit := c.edit()
-	edit.Message = "Read from " + c.path + c.changedFiles()
+	edit.Message = cmp.Or(c.w.message, "Read from "+c.path+c.changedFiles())
 	version, err := c.w.editor.Save(ctx, edit)
 	if errors.Is(err, sources.ErrHostTaken) {
 		c.w.mu.Lock()
@@ -223,7 +225,9 @@ func (c *comparison) push(ctx context.Context) error {
 }
 
 func (c *comparison) refuse(ctx context.Context, why error) {
-	c.w.editor.Report(ctx, c.edit(), sources.Refusal(c.path, c.file.Hash, why), why)
+	file, _ := filepath.Abs(c.w.folder.Path(c.path)) // fails only if the working directory is gone
+	command := fmt.Sprintf("station save %s '%s' --force", c.object, strings.ReplaceAll(file, "'", `'\''`))
+	c.w.editor.Report(ctx, c.edit(), sources.Refusal(c.path, c.file.Hash, why, command), why)
 }
 
 // changedFiles returns a suffix for the version message that lists the changed files. It is empty if no embedded file has changed.

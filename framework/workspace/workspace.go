@@ -36,9 +36,10 @@ type Options struct {
 // Workspace implements sources.Workspace.
 type Workspace struct {
 	Options
-	folder *scriptdir.Folder
-	editor sources.Editor
-	bases  *bases
+	folder  *scriptdir.Folder
+	editor  sources.Editor
+	bases   *bases
+	message string // if not empty, the message of every version
 
 	mu      sync.Mutex
 	entries map[id.Object]*entry
@@ -155,6 +156,7 @@ func (w *Workspace) Close() {
 func (w *Workspace) Watch(ctx context.Context) {
 	var groups sync.WaitGroup
 	defer groups.Wait()
+	w.retryBlocked() // files that were edited while the station was stopped may have freed a host name
 	w.folder.Watch(ctx, func(paths []string) {
 		groups.Go(func() {
 			w.syncGroup(ctx, paths)
@@ -166,7 +168,11 @@ func (w *Workspace) Watch(ctx context.Context) {
 // Changed implements sources.Workspace.
 func (w *Workspace) Changed(_ id.Object, path string) {
 	w.folder.Again(path, scriptdir.Quiet)
-	for _, edit := range w.blockedEdits() { // the change may have freed a host name
+	w.retryBlocked() // the change may have freed a host name
+}
+
+func (w *Workspace) retryBlocked() {
+	for _, edit := range w.blockedEdits() {
 		w.folder.Again(edit.Path, 0)
 	}
 }

@@ -26,12 +26,13 @@ type RestoreResult struct {
 
 // RestoredObject is one object in a RestoreResult.
 type RestoredObject struct {
-	ObjectID      id.Object `json:"object_id"`
-	Replaced      bool      `json:"replaced"`                // an object with this ID existed
-	Removed       bool      `json:"removed,omitzero"`        // the object has no script file, as in the backup
-	WithheldHosts []string  `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
-	RenumberedBy  uint64    `json:"renumbered_by,omitzero"`  // amount added to the version numbers
-	PausedJobs    int       `json:"paused_jobs,omitzero"`    // waiting jobs and schedules
+	ObjectID      id.Object    `json:"object_id"`
+	Replaced      bool         `json:"replaced"`                // an object with this ID existed
+	Removed       bool         `json:"removed,omitzero"`        // the object has no script file, as in the backup
+	WithheldHosts []string     `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
+	RenumberedBy  uint64       `json:"renumbered_by,omitzero"`  // amount added to the version numbers
+	PausedJobs    int          `json:"paused_jobs,omitzero"`    // waiting jobs and schedules
+	Notes         []DeployNote `json:"notes,omitzero"`          // warnings about the script and the restored data
 }
 
 // RestoredModule is one module in a RestoreResult.

@@ -17,7 +17,7 @@ type DeployRequest struct {
 
 	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the project's newest deployment that has not been undone
 	Prune bool `json:"prune,omitzero"` // take sources out of service that the project deployed earlier but that are not in Files
-	Force bool `json:"force,omitzero"` // overwrite conflicts, and go back past a migration
+	Force bool `json:"force,omitzero"` // overwrite conflicts, go back past a migration, or risk the loss of instances
 
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
 	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
@@ -66,7 +66,7 @@ type DeployPlan struct {
 	TestsSkipped int `json:"tests_skipped"`
 }
 
-// DeployNote describes one effect of a deployment or a rollback on migrations or jobs, for all objects that share the effect.
+// DeployNote describes one effect of a change of code on migrations, jobs or messages, for all objects that share the effect.
 type DeployNote struct {
 	Warning bool   `json:"warning,omitzero"`
 	Message string `json:"message"`
@@ -101,6 +101,7 @@ type DeployChange struct {
 	PastMigrations     []string       `json:"past_migrations,omitzero"`
 	FinishedMigrations []string       `json:"finished_migrations,omitzero"` // listed migrations that have already run
 	OrphanedJobs       map[string]int `json:"orphaned_jobs,omitzero"`       // the number of waiting jobs for each function that disappears
+	OrphanedMessages   map[string]int `json:"orphaned_messages,omitzero"`   // the same for queued messages
 }
 
 // DeployMigration is the dry run of a pending migration. If the dry run fails, the error is in DeployPlan.Problems.
@@ -131,13 +132,14 @@ type DeployConflict struct {
 // The values of DeployProblem.Check.
 const (
 	CheckLoad      = "load"
+	CheckData      = "data"
 	CheckTest      = "test"
 	CheckMigration = "migration"
 )
 
 // DeployProblem is a failed check.
 type DeployProblem struct {
-	Check    string    `json:"check"` // load, test or migration
+	Check    string    `json:"check"` // load, data, test or migration
 	ObjectID id.Object `json:"object_id"`
 	Path     string    `json:"path"`          // the file that Line refers to: the script or one of its modules
 	Line     int       `json:"line,omitzero"` // omitted if unknown

@@ -99,6 +99,8 @@ type Reverted struct {
 	NewVersionID uint64   `json:"new_version_id,omitzero"` // with_code: the version that the rollback created
 	Reverse      []string `json:"reverse"`                 // the commands that reverse the operation, in order; empty if there are none
 	ReverseAt    Time     `json:"reverse_at,omitzero"`     // after a restore of all keys: the time that the reversal restores
+
+	Notes []DeployNote `json:"notes,omitzero"` // with_code: how the script fits the data
 }
 
 // shellSafe matches a word that needs no quotes in a shell.

@@ -162,7 +162,7 @@ type SourceRequest struct {
 	Modules map[string]string `json:"modules,omitzero"` // in a draft only: unsaved modules by path; code is then optional
 	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
-	Force   bool              `json:"force,omitzero"`   // allow a change to `object.instances` that deletes data
+	Force   bool              `json:"force,omitzero"`   // go back past a migration, or risk the loss of instances
 }
 
 // Source is an object's live script.
@@ -182,6 +182,7 @@ type SourceSaved struct {
 	VersionID uint64          `json:"version_id"`
 	ObjectID  id.Object       `json:"object_id"`
 	Warnings  []ScriptWarning `json:"warnings,omitzero"`
+	Notes     []DeployNote    `json:"notes,omitzero"`
 }
 
 // ScriptWarning describes a likely mistake that does not prevent a script from loading. A response lists at most 100 warnings, sorted by
@@ -230,7 +231,7 @@ type VersionSource struct {
 type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
 	Message   string      `json:"message,omitzero"`
-	Force     bool        `json:"force,omitzero"` // go back past a migration
+	Force     bool        `json:"force,omitzero"` // go back past a migration, or risk the loss of instances
 }
 
 // RolledBack confirms a rollback.

@@ -10,9 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/reserved"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/workspace"
 	"github.com/dbbasic/station/sdk/cluster"
@@ -39,6 +42,7 @@ type Station struct {
 	KernelLimits kernel.Limits
 	ScriptLimits luahost.Limits
 	Env          map[string]string
+	Homes        *rpc.Endpoint
 
 	// These fields inject faults.
 	Ahead         time.Duration // how far the wall clock is ahead
@@ -106,6 +110,7 @@ func (b *Station) TryBoot() error {
 	r, leave := b.openRegistry(log)
 	b.Manager = sources.New(sources.Options{
 		Kernel: d, Store: store, Log: log, Limits: b.ScriptLimits, Settings: luahost.Settings{Env: b.Env},
+		Migrations: migrate.New(store), Jobs: &scheduler.Admin{Store: store}, Homes: b.Homes,
 		Catalog:  reserved.NewTable(store, clock, b.ID, "scripts"),
 		Registry: r, Founder: r != nil && (*b.members.Load())[0] == b, History: b.fetchVersions,
 	})

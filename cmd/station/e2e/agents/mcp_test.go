@@ -307,6 +307,11 @@ func checkSave(a *agent, s *shop) {
 		a.ok("save", save("four", hash), `"version_id":4`)
 	}
 	s.Exchange("GET", "/objects/greeter", nil, 200)
+	migrating := args{"object": "till", "code": hello + ` object.migrations = { "m" } function m() end`}
+	back := args{"object": "till", "code": hello, "base_hash": sourceHash.FindString(a.ok("save", migrating)[1])}
+	a.fails("save", back, "a migration that it does not list")
+	back["force"] = true
+	a.ok("save", back, "is not reversed")
 	a.ok("save", args{"object": "sloppy", "code": misspelled}, `"warnings":[`, suggestion)
 	a.ok("save", args{"object": "club", "code": `function GET() return embed "page.html" end`, "files": args{"page.html": "Club"}})
 	if page, err := os.ReadFile(filepath.Join(s.dir, "scripts/club/page.html")); string(page) != "Club" {

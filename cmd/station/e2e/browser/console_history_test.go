@@ -192,3 +192,19 @@ func TestConsoleRollbackPastMigration(t *testing.T) {
 	checkResponse(s, "till", "euros")
 	s.Shutdown()
 }
+
+func TestConsoleSavePastMigration(t *testing.T) {
+	t.Parallel()
+	s := launchSites(t, map[string]string{"till": `object.migrations = { "m" } function m() end function GET() return "cents" end`})
+	o := newOperator(t, s.URL)
+	o.open("o/till")
+	o.waitForText("cents")
+	o.write("Script", `function GET() return "euros" end`)
+	o.keys("s", chromedp.ModifierCtrl)
+	o.waitForText("Go back past a migration?")
+	checkResponse(s, "till", "cents")
+	o.press("Force the save")
+	o.waitForText("is not reversed")
+	checkResponse(s, "till", "euros")
+	s.Shutdown()
+}

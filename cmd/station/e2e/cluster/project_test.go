@@ -96,7 +96,8 @@ func (p *project) nextMember() *stationtest.Member {
 
 func (p *project) requestAt(m *stationtest.Member, method, path, body string) stationtest.Result {
 	a := p.cluster.Request(method, m, path, body)
-	if a.Status == http.StatusInternalServerError || strings.Contains(a.Body, `"checks_failed"`) {
+	failed := strings.Contains(a.Body, `"checks_failed"`) || strings.Contains(a.Body, `"source_invalid"`)
+	if a.Status == http.StatusInternalServerError || failed {
 		p.t.Errorf("%s %s %s on %s: %d %s", time.Now().UTC().Format("15:04:05.000"), method, path, m.ID, a.Status, a.Body)
 	}
 	return a

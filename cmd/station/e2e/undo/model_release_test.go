@@ -92,10 +92,10 @@ func (m *model) deployFirst() {
 func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
 	code := ""
 	switch {
-	case !r.Force && m.script != m.deployed && m.script != s:
-		code = "deployment_conflict"
 	case !r.Force && s.migrations < m.script.migrations:
 		code = "past_migration"
+	case !r.Force && m.script != m.deployed && m.script != s:
+		code = "deployment_conflict"
 	case !m.canRun(s):
 		code = "checks_failed"
 	}

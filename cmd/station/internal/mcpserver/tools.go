@@ -364,6 +364,7 @@ type saveArgs struct {
 	Files    map[string]string `json:"files,omitempty" jsonschema:"Changed embedded files: contents by name, such as page.html."`
 	BaseHash string            `json:"base_hash,omitempty" jsonschema:"The hash from source or your last save. Omit for a new object."`
 	Message  string            `json:"message,omitempty" jsonschema:"A description of the change."`
+	Force    bool              `json:"force,omitempty" jsonschema:"Same as --force. It can damage data, so ask the user first."`
 }
 
 // save saves a script. It always sends a conditional request, so the agent cannot overwrite a version that it has not read.
@@ -376,7 +377,7 @@ func (t tools) save(ctx context.Context, in saveArgs) (output, error) {
 	if in.BaseHash != "" {
 		condition = http.Header{"If-Match": {`"` + in.BaseHash + `"`}} // in quotes, an asterisk does not match every version
 	}
-	sent := apitypes.SourceRequest{Code: &in.Code, Files: in.Files, Message: in.Message}
+	sent := apitypes.SourceRequest{Code: &in.Code, Files: in.Files, Message: in.Message, Force: in.Force}
 	resp, err := t.Send(ctx, client.Request{Method: http.MethodPut, Path: path + "/source", Header: condition, Body: sent})
 	if client.HasCode(err, "precondition_failed") {
 		err = fmt.Errorf("%w\nNothing was saved. Read the script with source, apply your change to it, and pass its hash as base_hash", err)

@@ -157,6 +157,8 @@ func (s *Session) printProblems(problems []apitypes.DeployProblem) {
 			o.before = p.Check + " " + p.Name + " of "
 		case p.Check == apitypes.CheckLoad:
 			o.after = " does not load"
+		case p.Check == apitypes.CheckData:
+			o.after = " does not fit the stored data"
 		default:
 			o.before = p.Check + "s of "
 		}
@@ -190,7 +192,7 @@ func (s *Session) printTests(p *plan) {
 	}
 }
 
-// PrintNotes prints the effects of a deployment or a rollback on migrations and jobs.
+// PrintNotes prints the effects of a change of code on migrations, jobs and messages.
 func (s *Session) PrintNotes(notes []apitypes.DeployNote) {
 	for _, n := range notes {
 		if n.Warning {
@@ -215,10 +217,7 @@ func (p *plan) refusal() error {
 	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.OlderModules) > 0 }):
 		return errors.New(conflicts + ", so nothing was deployed\n" +
 			`"station pull" cannot fetch older modules; revert them in your project to keep a rollback, or add --force to overwrite it`)
-	case len(p.Conflicts) > 0:
-		return errors.New(conflicts + ", so nothing was deployed\n" +
-			`run "station pull" and commit the result to keep the changes, or add --force to overwrite them`)
 	}
-	return errors.New("a script would go back past a migration, so nothing was changed\n" +
-		"add --force if that script works with the migrated data")
+	return errors.New(conflicts + ", so nothing was deployed\n" +
+		`run "station pull" and commit the result to keep the changes, or add --force to overwrite them`)
 }

@@ -93,6 +93,7 @@ function Result({ id, kind, prefix, done }) {
   const reversal = pageOf.object(id, `history/${done.reverse_at ? 'restore' : 'undo'}?${query(fields)}`);
   return html`<h2 ref=${heading} tabindex="-1">${done.message}</h2>
     <${Warnings} plan=${done} />
+    ${done.notes?.map(note => html`<p class=${note.warning ? 'banner' : ''}>${note.message}</p>`)}
     ${done.reverse.length > 0 && html`<p>To reverse this ${kind}, run:</p><pre>${done.reverse.join('\n')}</pre>`}
     <div class="row">
       <a class="button" href=${pageOf.object(id, 'history')}>Back to the history</a>

@@ -84,7 +84,8 @@ export function useSource({ id, path, isNew }) {
     setSaving(true);
     try {
       const condition = sent.hash && { 'If-Match': `"${sent.hash}"` };
-      const { body: done, tag } = await fetchWithTag(object(id, '/source'), jsonOptions('PUT', body, condition));
+      const send = force => fetchWithTag(object(id, '/source'), jsonOptions('PUT', { ...body, force }, condition));
+      const { body: done, tag } = await changeCode(send, 'Force the save');
       const newest = await read(id); // another client may have saved since
       batch(() => {
         const edited = drafts.value[id]; // the user may have kept typing
@@ -117,18 +118,25 @@ export function useSource({ id, path, isNew }) {
   };
 }
 
-// rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
-// Going back past a migration needs the user's confirmation.
-export async function rollBack(id, version, tag) {
-  const send = force =>
-    fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
-  const done = await send(false).catch(async error => {
-    if (error.code !== 'past_migration') throw error;
-    if (!(await confirmAction('Go back past a migration?', error.message, 'Force the rollback'))) throw error;
+const forceQuestions = { past_migration: 'Go back past a migration?', instance_loss: 'Risk the loss of instances?' };
+
+// changeCode calls send(force) and shows the notes of the response. If force would override a refusal, it asks the user first.
+async function changeCode(send, label) {
+  const done = await send().catch(async error => {
+    const question = forceQuestions[error.code];
+    if (!question || !(await confirmAction(question, error.message, label))) throw error;
     return send(true);
   });
   const { notes } = done.body;
   if (notes) toast(notes.map(note => note.message).join(' '), { isError: notes.some(note => note.warning) });
+  return done;
+}
+
+// rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
+export async function rollBack(id, version, tag) {
+  const send = force =>
+    fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
+  const done = await changeCode(send, 'Force the rollback');
   return { ...done.body, tag: done.tag };
 }
 
