@@ -24,9 +24,9 @@ type FindProject func(cmd *cobra.Command) (release.Project, error)
 
 // DeployCommands returns the deploy, pull and deployments commands. They use the linked station even without --remote.
 func DeployCommands(find FindProject) []*cobra.Command {
-	inProject := func(run func(*call, *release.Session) error) func(*call) error {
+	inProject := func(run func(*call, *release.Runner) error) func(*call) error {
 		return func(c *call) (err error) {
-			s := c.session()
+			s := c.runner()
 			s.Project, err = find(c.Command)
 			if err == nil && !c.is("undo") {
 				err = c.checkFolder(s.Project)
@@ -39,7 +39,7 @@ func DeployCommands(find FindProject) []*cobra.Command {
 	}
 	return build(nil, deployFlags(), []command{
 		{"deploy", "scripts dry-run yes prune force undo message", inProject(deploy)},
-		{"pull", "scripts yes", inProject(func(c *call, s *release.Session) error { return s.Pull(c.Context()) })},
+		{"pull", "scripts yes", inProject(func(c *call, s *release.Runner) error { return s.Pull(c.Context()) })},
 		{"deployments", "output limit", printDeployments},
 	})
 }
@@ -62,8 +62,8 @@ func deployFlags() *pflag.FlagSet {
 	return f
 }
 
-func (c *call) session() *release.Session {
-	return &release.Session{Station: releaseAPI{c}, Address: c.at, Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm}
+func (c *call) runner() *release.Runner {
+	return &release.Runner{Station: releaseAPI{c}, Address: c.at, Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm}
 }
 
 // checkFolder returns an error if the command runs in a subfolder of a linked project. Pulling there would create a second project inside
@@ -95,7 +95,7 @@ func (a releaseAPI) PostTar(path string, archive io.Reader, result any) error {
 	return a.c.do(request{method: http.MethodPost, path: path, header: header, body: archive}, result)
 }
 
-func deploy(c *call, s *release.Session) error {
+func deploy(c *call, s *release.Runner) error {
 	o := release.Options{
 		DryRun:  c.is("dry-run"),
 		Prune:   c.is("prune"),
@@ -151,7 +151,7 @@ func printDeployment(c *call) error {
 	if err := c.getJSON(path, &found); err != nil {
 		return err
 	}
-	c.session().PrintRecord(&found.Deployment)
+	c.runner().PrintRecord(&found.Deployment)
 	resp, err := c.open(request{path: path + "/diff"})
 	if err != nil {
 		return err

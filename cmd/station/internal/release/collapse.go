@@ -48,7 +48,7 @@ type outcome struct {
 }
 
 // printOutcomes prints outcomes, and collapses those that differ only in their objects.
-func (s *Session) printOutcomes(all []outcome) {
+func (s *Runner) printOutcomes(all []outcome) {
 	key := func(o outcome) [3]string { return [3]string{o.before, o.after, o.failure} }
 	merge := func(o *outcome, others int) { o.objects += fmt.Sprintf(" (and %d other objects)", others) }
 	for _, o := range collapse(all, key, merge) {

@@ -25,7 +25,7 @@ type Options struct {
 
 // Deploy shows the plan for deploying the project or undoing a deployment. If the checks pass and the user confirms, it applies the plan
 // and waits for the migrations to finish.
-func (s *Session) Deploy(ctx context.Context, o Options) error {
+func (s *Runner) Deploy(ctx context.Context, o Options) error {
 	request, project, err := s.newRequest(ctx, o)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (s *Session) Deploy(ctx context.Context, o Options) error {
 }
 
 // newRequest returns the request for a deployment, and the project's contents. An undo does not read the project.
-func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
+func (s *Runner) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
 	request := &apitypes.DeployRequest{Project: s.Project.Name, Undo: o.Undo, Prune: o.Prune, Force: o.Force, Message: o.Message}
 	if o.Undo {
 		return request, &contents{}, nil
@@ -88,7 +88,7 @@ func (s *Session) newRequest(ctx context.Context, o Options) (*apitypes.DeployRe
 
 // apply carries out a confirmed plan. It does so even if the plan has no changes, because the station must still record that the project is
 // up to date, and migrations from an earlier deployment may still be running.
-func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
+func (s *Runner) apply(ctx context.Context, request *apitypes.DeployRequest, p *plan) error {
 	for i := range p.static {
 		c := &p.static[i]
 		err := s.uploadStatic(c.object, c.early, p.Force)
@@ -117,7 +117,7 @@ func (s *Session) apply(ctx context.Context, request *apitypes.DeployRequest, p 
 }
 
 // finishFiles completes the static files of all objects and prints the totals.
-func (s *Session) finishFiles(p *plan) error {
+func (s *Runner) finishFiles(p *plan) error {
 	if err := s.storeManifests(p); err != nil {
 		return err
 	}
@@ -143,7 +143,7 @@ func (s *Session) finishFiles(p *plan) error {
 }
 
 // switchScripts makes the release's scripts live.
-func (s *Session) switchScripts(request *apitypes.DeployRequest, p *plan) error {
+func (s *Runner) switchScripts(request *apitypes.DeployRequest, p *plan) error {
 	var done apitypes.Deployed
 	err := s.Station.Post(DeploymentsPath, request, &done)
 	if cli.ExitCode(err) == cli.Unreachable || errors.Is(err, context.Canceled) {

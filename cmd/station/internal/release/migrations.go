@@ -17,7 +17,7 @@ const (
 )
 
 // awaitMigrations waits until the migrations of all changed objects have finished or failed, and reports each outcome.
-func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.DeployChange) error {
+func (s *Runner) awaitMigrations(ctx context.Context, changes []apitypes.DeployChange) error {
 	failures := 0
 	var reported time.Time
 	var outcomes []outcome
@@ -52,7 +52,7 @@ func (s *Session) awaitMigrations(ctx context.Context, changes []apitypes.Deploy
 
 // settledMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes. reported
 // holds the time of the last report for any object.
-func (s *Session) settledMigrations(ctx context.Context, c *apitypes.DeployChange, reported *time.Time) ([]apitypes.Migration, error) {
+func (s *Runner) settledMigrations(ctx context.Context, c *apitypes.DeployChange, reported *time.Time) ([]apitypes.Migration, error) {
 	for {
 		var list apitypes.MigrationList
 		if err := s.Station.Get("/api/objects/"+string(c.ObjectID)+"/migrations", &list); err != nil {

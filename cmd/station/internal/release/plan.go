@@ -23,7 +23,7 @@ type plan struct {
 }
 
 // printPlan prints the changes, followed by the results of the checks.
-func (s *Session) printPlan(p *plan) {
+func (s *Runner) printPlan(p *plan) {
 	var rows []row
 	for _, c := range p.Changes {
 		if c.Action != apitypes.DeployUnchanged {
@@ -61,7 +61,7 @@ func (s *Session) printPlan(p *plan) {
 }
 
 // changeRow describes the change to an object or a module.
-func (s *Session) changeRow(c *apitypes.DeployChange) row {
+func (s *Runner) changeRow(c *apitypes.DeployChange) row {
 	r := row{action: c.Action, path: s.Project.local(c.Path)}
 	embedded := slices.DeleteFunc(slices.Clone(c.Files), func(path string) bool { return path == c.Path })
 	if len(embedded) > 0 {
@@ -83,7 +83,7 @@ func (s *Session) changeRow(c *apitypes.DeployChange) row {
 }
 
 // staticRows describes the changes to an object's static files.
-func (s *Session) staticRows(c *staticChange) (rows []row) {
+func (s *Runner) staticRows(c *staticChange) (rows []row) {
 	folder := filepath.Join(s.Project.Dir, StaticFolder, string(c.object))
 	all := folder + string(filepath.Separator)
 	uploads := c.uploads()
@@ -110,14 +110,14 @@ func (s *Session) staticRows(c *staticChange) (rows []row) {
 }
 
 // report prints a failure or a warning: a colored label, a headline, and indented details.
-func (s *Session) report(color, label, headline, details string) {
+func (s *Runner) report(color, label, headline, details string) {
 	fmt.Fprintln(s.Out, cli.Painting(s.Out).In(color, label), cli.Visible(headline, ""))
 	for line := range strings.Lines(details) {
 		s.printf("    %s", strings.TrimSuffix(line, "\n"))
 	}
 }
 
-func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
+func (s *Runner) printConflict(c *apitypes.DeployConflict, force bool) {
 	if len(c.Owners) > 0 {
 		color, label := cli.Red, "CONFLICT"
 		if force {
@@ -148,7 +148,7 @@ func (s *Session) printConflict(c *apitypes.DeployConflict, force bool) {
 
 func formatTime(t apitypes.Time) string { return time.Time(t).UTC().Format("2006-01-02 15:04 UTC") }
 
-func (s *Session) printProblems(problems []apitypes.DeployProblem) {
+func (s *Runner) printProblems(problems []apitypes.DeployProblem) {
 	var all []outcome
 	for _, p := range problems {
 		o := outcome{objects: string(p.ObjectID), failure: s.locate(p.Path, p.Line, p.Message)}
@@ -168,7 +168,7 @@ func (s *Session) printProblems(problems []apitypes.DeployProblem) {
 }
 
 // locate returns message prefixed with the source file's local path and line number. It removes the station's own "path:line:" prefix.
-func (s *Session) locate(path string, line int, message string) string {
+func (s *Runner) locate(path string, line int, message string) string {
 	if line == 0 {
 		return s.Project.local(path) + ": " + message
 	}
@@ -176,7 +176,7 @@ func (s *Session) locate(path string, line int, message string) string {
 	return fmt.Sprintf("%s:%d: %s", s.Project.local(path), line, message)
 }
 
-func (s *Session) printTests(p *plan) {
+func (s *Runner) printTests(p *plan) {
 	counts := []string{cli.Counted(p.TestsPassed, "test", "tests") + " passed"}
 	if p.TestsFailed > 0 {
 		counts = append(counts, fmt.Sprintf("%d failed", p.TestsFailed))
@@ -193,7 +193,7 @@ func (s *Session) printTests(p *plan) {
 }
 
 // PrintNotes prints the effects of a change of code on migrations, jobs and messages.
-func (s *Session) PrintNotes(notes []apitypes.DeployNote) {
+func (s *Runner) PrintNotes(notes []apitypes.DeployNote) {
 	for _, n := range notes {
 		if n.Warning {
 			s.report(cli.Yellow, "WARNING", n.Message, "")

@@ -32,7 +32,7 @@ type fetched struct {
 
 // Pull copies the station's sources into the project and records their hashes. Before writing anything, it asks the user about each file
 // that has local edits. If the user keeps such a file, the station's version is not recorded, so the file remains in conflict.
-func (s *Session) Pull(ctx context.Context) error {
+func (s *Runner) Pull(ctx context.Context) error {
 	before, err := s.Project.readPulled()
 	if err != nil {
 		return err
@@ -80,7 +80,7 @@ func (s *Session) Pull(ctx context.Context) error {
 }
 
 // fetch returns the station's files, including removed ones. It rejects invalid hashes and any path that cannot belong to a source file.
-func (s *Session) fetch() (files []fetched, err error) {
+func (s *Runner) fetch() (files []fetched, err error) {
 	var tree apitypes.SourceTree
 	if err := s.Station.Get("/api/sources", &tree); err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (p Project) openScripts(project *os.Root) (*os.Root, error) {
 
 // decide returns the action to take for a file. It asks the user first if that action would discard local edits. The local file counts as
 // edited unless it matches the version that was last pulled or deployed.
-func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (action string, err error) {
+func (s *Runner) decide(scripts *os.Root, f *fetched, pulledHash string) (action string, err error) {
 	local := s.Project.local(f.local)
 	text, err := scripts.ReadFile(f.local)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
@@ -202,7 +202,7 @@ func (s *Session) decide(scripts *os.Root, f *fetched, pulledHash string) (actio
 }
 
 // store performs and prints each file's action and returns the hashes to record.
-func (s *Session) store(scripts *os.Root, files []fetched, before pulled) (after pulled, err error) {
+func (s *Runner) store(scripts *os.Root, files []fetched, before pulled) (after pulled, err error) {
 	after = pulled{}
 	var rows []row
 	for _, f := range files {

@@ -33,7 +33,7 @@ func status(d *apitypes.Deployment) string {
 }
 
 // PrintRecord prints a deployment's details, including the versions before and after the deployment.
-func (s *Session) PrintRecord(d *apitypes.Deployment) {
+func (s *Runner) PrintRecord(d *apitypes.Deployment) {
 	s.printf("Deployment %d on %s", d.DeploymentID, s.Address)
 	fields := [][2]string{
 		{"Project:", d.Project}, {"Author:", d.Author}, {"Time:", formatTime(d.Timestamp)},

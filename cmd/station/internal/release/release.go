@@ -22,8 +22,8 @@ type Station interface {
 	PostTar(path string, archive io.Reader, result any) error
 }
 
-// Session holds what one run of a command needs to communicate with the station and with the user.
-type Session struct {
+// Runner holds what one run of a command needs to communicate with the station and with the user.
+type Runner struct {
 	Station Station
 	Address string // the station's address, for messages
 	Project Project
@@ -36,7 +36,7 @@ type Session struct {
 }
 
 // printf prints a line, escaping any control characters in it.
-func (s *Session) printf(format string, args ...any) {
+func (s *Runner) printf(format string, args ...any) {
 	fmt.Fprintln(s.Out, cli.Visible(fmt.Sprintf(format, args...), "\n"))
 }
 
@@ -66,7 +66,7 @@ var actionColors = map[string]string{
 }
 
 // printRows prints rows as an indented table with a blank line before and after it.
-func (s *Session) printRows(rows []row) {
+func (s *Runner) printRows(rows []row) {
 	if len(rows) == 0 {
 		return
 	}

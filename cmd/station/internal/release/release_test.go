@@ -47,7 +47,7 @@ func (f *fakeStation) PostTar(path string, archive io.Reader, result any) error 
 }
 
 // newSession returns a session for a project that has the given files. The session answers yes to every prompt.
-func newSession(t *testing.T, station Station, files ...string) (*Session, *bytes.Buffer) {
+func newSession(t *testing.T, station Station, files ...string) (*Runner, *bytes.Buffer) {
 	t.Helper()
 	dir := t.TempDir()
 	for _, name := range files {
@@ -61,7 +61,7 @@ func newSession(t *testing.T, station Station, files ...string) (*Session, *byte
 	}
 	out := new(bytes.Buffer)
 	project := Project{Dir: dir, Scripts: filepath.Join(dir, "scripts")}
-	return &Session{Station: station, Project: project, Out: out, Err: out, Confirm: func(string) error { return nil }}, out
+	return &Runner{Station: station, Project: project, Out: out, Err: out, Confirm: func(string) error { return nil }}, out
 }
 
 func TestPullRefusesPaths(t *testing.T) {

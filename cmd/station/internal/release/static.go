@@ -161,7 +161,7 @@ func staticPath(object id.Object) string { return "/api/objects/" + string(objec
 
 // planStatic adds the static files of the project's objects to p and request. If an object has no static folder in the project, its files
 // stay on the station unless prune is true. Such a folder often holds build output, so it may simply be missing from a fresh checkout.
-func (s *Session) planStatic(project *contents, p *plan, request *apitypes.DeployRequest) error {
+func (s *Runner) planStatic(project *contents, p *plan, request *apitypes.DeployRequest) error {
 	p.manifests, request.Static = map[id.Object][]map[string]string{}, map[id.Object]apitypes.StaticChange{}
 	for _, object := range project.objects {
 		local, hasFolder := project.static[object]
@@ -192,7 +192,7 @@ func (s *Session) planStatic(project *contents, p *plan, request *apitypes.Deplo
 
 // planLeftovers plans the deletion of static files that an object had when it was pruned, and that the release lacks. They cannot be
 // listed until the object is back in service.
-func (s *Session) planLeftovers(p *plan) error {
+func (s *Runner) planLeftovers(p *plan) error {
 	for _, object := range slices.Sorted(maps.Keys(p.manifests)) {
 		if p.action(object) != apitypes.DeployCreate {
 			continue
@@ -213,7 +213,7 @@ func (s *Session) planLeftovers(p *plan) error {
 }
 
 // uploadStatic uploads files to an object while showing a progress bar. Only force overwrites a file that is not static.
-func (s *Session) uploadStatic(object id.Object, files []staticFile, force bool) error {
+func (s *Runner) uploadStatic(object id.Object, files []staticFile, force bool) error {
 	path := staticPath(object)
 	if force {
 		path += "?force=true"
@@ -257,7 +257,7 @@ func writeTar(w io.Writer, files []staticFile, progress io.Writer) error {
 }
 
 // finishStatic makes the static file changes that must wait until the new scripts are live.
-func (s *Session) finishStatic(c *staticChange, force bool) error {
+func (s *Runner) finishStatic(c *staticChange, force bool) error {
 	if err := s.restoreStatic(c, false); err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func (p *plan) action(object id.Object) string {
 }
 
 // planRestore adds the static files of an undo to its plan. It fails if the station lacks any of their contents.
-func (s *Session) planRestore(p *plan) error {
+func (s *Runner) planRestore(p *plan) error {
 	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
 		manifests := p.Static[object]
 		c := staticChange{object: object, pending: &manifests}
@@ -43,7 +43,7 @@ func (s *Session) planRestore(p *plan) error {
 }
 
 // restoreStatic carries out c.pending, if it is set, and notes the affected files in c.
-func (s *Session) restoreStatic(c *staticChange, dryRun bool) error {
+func (s *Runner) restoreStatic(c *staticChange, dryRun bool) error {
 	if c.pending == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func (s *Session) restoreStatic(c *staticChange, dryRun bool) error {
 }
 
 // storeManifests sends each object the manifests that a later undo needs. The object then deletes the contents of older releases.
-func (s *Session) storeManifests(p *plan) error {
+func (s *Runner) storeManifests(p *plan) error {
 	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
 		if p.Undo || p.action(object) == apitypes.DeployPrune {
 			continue
