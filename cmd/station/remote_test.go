@@ -140,7 +140,7 @@ func sampleArgs(cmd *cobra.Command) []string {
 		args = append(args, "--version=1")
 	case "station restore":
 		args = append(args, "--at=1h")
-	case "station jobs resume", "station accept-loss":
+	case "station jobs resume", "station accept-loss", "station cluster conflicts apply", "station cluster conflicts discard":
 		args = append(args, "--all")
 	case "station backup create": // its FILE exists
 		args = append(args, "--force")

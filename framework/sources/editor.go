@@ -96,10 +96,7 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 		return 0, err
 	}
 	if edit.Text == nil {
-		if at.module != "" {
-			m.modules.edited = true
-		}
-		return 0, m.takeOut(ctx, at.object)
+		return 0, e.remove(ctx, at)
 	}
 	if err := luahost.CheckText(at.path, edit.Text); err != nil {
 		return 0, err
@@ -127,6 +124,19 @@ func (e Editor) Save(ctx context.Context, edit Edit) (uint64, error) {
 	}
 	m.Errors.clear(inFile, at.object)
 	return done.Version.Number, nil
+}
+
+// remove takes a source out of service, and logs the work that this strands. The caller holds the object's lock.
+func (e Editor) remove(ctx context.Context, at location) error {
+	s := &Step{Served: at.served(0, "", nil), Action: Remove}
+	if err := e.m.checkData(ctx, s, terms{}); err != nil {
+		return err
+	}
+	e.m.logNotes(Plan{*s}.Notes(false))
+	if at.module != "" {
+		e.m.modules.edited = true
+	}
+	return e.m.takeOut(ctx, at.object)
 }
 
 // checkBase returns an error unless an edit is based on the newest code and can be stored now. The caller holds the object's lock.

@@ -98,9 +98,11 @@ func (s *Step) load() error {
 // ErrNeedsForce is wrapped by the refusals that force overrides.
 var ErrNeedsForce = errors.New("the change must be forced")
 
+const forceAdvice = "; if you intend that, use --force"
+
 func needsForce(e *errs.Error) error {
 	e.Err = ErrNeedsForce
-	e.Message += "; if you intend that, use --force"
+	e.Message += forceAdvice
 	return e
 }
 
@@ -109,7 +111,7 @@ func (o *Manager) checkData(ctx context.Context, s *Step, t terms) error {
 	if IsModule(s.Object) {
 		return nil
 	}
-	if s.Action != Keep && s.Action != Remove {
+	if s.Action != Keep && s.Action != Remove && !s.Object.IsInstance() {
 		if err := o.checkInstances(ctx, s, t.force); err != nil {
 			return err
 		}
@@ -183,6 +185,8 @@ func (o *Manager) assess(ctx context.Context, s *Step, t terms) error {
 	applied := without(live.migrations, f.Blocked)
 	if !known {
 		applied = f.Started
+	} else if o.started.IsZero() && o.Registry == nil { // no migration can commit before the station has started
+		applied = without(applied, without(applied, f.Started))
 	}
 	if s.Action != Remove {
 		s.PastMigrations = without(applied, next.migrations)
@@ -215,7 +219,7 @@ func without(names, others []string) []string {
 func (o *Manager) CheckRestored(ctx context.Context, object id.Object) []Note {
 	live, err := o.Find(object)
 	s := Step{Served: live, Action: Update, program: live.Script}
-	if err == nil {
+	if err == nil && (!object.IsInstance() || live.Script.outline.Load() == nil) { // once for all instances
 		err = s.load()
 	}
 	if err == nil {
@@ -227,6 +231,21 @@ func (o *Manager) CheckRestored(ctx context.Context, object id.Object) []Note {
 	return Plan{s}.Notes(false)
 }
 
+// CheckKeptInstances compares a script from a backup with the live one, for the sake of the instances that the restore leaves in place.
+// If alone is set, the restore includes none of the instances, so it is refused like a rollback. Otherwise, a refusal is only a warning.
+func (o *Manager) CheckKeptInstances(ctx context.Context, object id.Object, script *Script, alone, force bool) ([]Note, error) {
+	s := &Step{Served: usualLocation(object).served(0, "", nil), Action: Update, program: script}
+	err := s.load()
+	if err == nil {
+		err = o.checkData(ctx, s, terms{force: alone && force})
+	}
+	if errs.Is(err, errs.Source) && !alone {
+		why := strings.TrimSuffix(errs.From(err).Text(), forceAdvice)
+		return []Note{{Warning: true, Message: "The instances of " + string(object) + " that the backup lacks may not fit: " + why}}, nil
+	}
+	return Plan{*s}.Notes(false), err
+}
+
 type factsQuery struct {
 	Live    []string // the migrations that the live script lists
 	Jobs    bool     // count the waiting jobs
@@ -236,7 +255,7 @@ type factsQuery struct {
 // facts holds the part of an object's data that the guard needs.
 type facts struct {
 	scheduler.Waiting
-	Started  []string // migrations that have committed a batch
+	Started  []string // migrations that have committed a batch, or are done
 	Finished []string // a subset of Started
 	Blocked  []string // migrations that cannot commit their first batch, because they or an earlier one failed
 }
@@ -270,7 +289,7 @@ func (o *Manager) localFacts(ctx context.Context, object id.Object, q factsQuery
 	failed := false
 	for _, s := range all {
 		failed = failed || s.State == migrate.Failed
-		if s.Batches > 0 {
+		if s.Batches > 0 || s.Done { // instances, and their scripts, can be done without a batch
 			f.Started = append(f.Started, s.Name)
 		} else if failed {
 			f.Blocked = append(f.Blocked, s.Name)

@@ -100,7 +100,7 @@ type Reverted struct {
 	Reverse      []string `json:"reverse"`                 // the commands that reverse the operation, in order; empty if there are none
 	ReverseAt    Time     `json:"reverse_at,omitzero"`     // after a restore of all keys: the time that the reversal restores
 
-	Notes []DeployNote `json:"notes,omitzero"` // with_code: how the script fits the data
+	Notes []DeployNote `json:"notes,omitzero"` // how the script fits the data
 }
 
 // shellSafe matches a word that needs no quotes in a shell.
