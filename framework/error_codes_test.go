@@ -193,7 +193,7 @@ var publicCodes = map[string]map[string]string{
 		"no_address":              "The station cannot determine which address other machines should use to reach it. Set `advertise`.",
 		"conflict_outdated":       "The object's home has changed the same keys or files, or has run a migration. Apply with `force`.",
 		"conflict_not_applicable": "The conflict includes a job, a message, a migration or a deployment. Discard it.",
-		"station_has_conflicts":   "The station holds conflicts. Resolve them, or remove the station with `force`.",
+		"station_has_conflicts":   "The station holds conflicts, or is still catching up. Resolve them, or use `force`.",
 		"no_cluster":              "The station is not in a cluster. Run `station cluster init` to create one.",
 		"no_leader":               "The cluster has no leader, so the change cannot be accepted.",
 		"no_other_station":        "The station cannot be drained because no other station can accept its objects.",

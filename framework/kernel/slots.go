@@ -30,6 +30,15 @@ func (s *slots) acquire(ctx context.Context) error {
 	return err
 }
 
+// tryAcquire acquires a slot if one is free.
+func (s *slots) tryAcquire() bool {
+	acquired := s.free.TryAcquire(1)
+	if acquired {
+		s.held.Add(1)
+	}
+	return acquired
+}
+
 func (s *slots) release() {
 	s.held.Add(-1)
 	s.free.Release(1)
@@ -58,8 +67,7 @@ func (d *Dispatcher) notifySlow() {
 
 // acquireSlot waits for a script slot until the task's deadline.
 func (d *Dispatcher) acquireSlot(t *task) error {
-	if d.slots.free.TryAcquire(1) {
-		d.slots.held.Add(1)
+	if d.slots.tryAcquire() {
 		return nil
 	}
 	ctx, cancel := context.WithDeadline(t.startContext(), t.deadline)

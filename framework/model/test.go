@@ -25,7 +25,7 @@ type TestStation interface {
 	// Call runs a call.
 	Call(ctx context.Context, c Call) (Result, error)
 	// Advance moves the clock forward and runs the jobs that become due. It stops at the first one that fails.
-	Advance(ctx context.Context, d time.Duration) error
+	Advance(d time.Duration) error
 	// Fetch passes a call's outgoing request to TestScript.Answer. An error fails the test.
 	Fetch(r *outgoing.Request) (outgoing.Response, error)
 	// Events returns the committed events of the object under test, oldest first.
@@ -42,8 +42,9 @@ type TestScript interface {
 	Mail(m *outgoing.Mail) error
 	// RunJob calls the function for a job or a message of the object under test.
 	RunJob(c Call) error
-	// AfterJob charges the test for a job, and calls the close functions of the sockets that have ended.
-	AfterJob() error
+	// AfterJob charges the test for a job, and calls the close functions of the sockets that have ended. overhead is the time that the
+	// station spent outside scripts, which does not count toward the test's time limit.
+	AfterJob(overhead time.Duration) error
 }
 
 // TestResponse is the response to a test's HTTP request.

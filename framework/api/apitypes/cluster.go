@@ -1,6 +1,10 @@
 package apitypes
 
-import "github.com/dbbasic/station/sdk/id"
+import (
+	"encoding/json"
+
+	"github.com/dbbasic/station/sdk/id"
+)
 
 // Endpoint is the address of a station's HTTP API. Its fields are zero if the address is unknown or a Unix socket.
 type Endpoint struct {
@@ -128,6 +132,8 @@ type ConflictDetails struct {
 
 	DeletesInstance bool `json:"deletes_instance,omitzero"` // the changes include the deletion of the instance
 	SendsMessages   int  `json:"sends_messages,omitzero"`   // the number of undelivered messages among the changes
+
+	JobsAndMessages []json.RawMessage `json:"jobs_and_messages,omitzero"` // as they are stored
 }
 
 // ConflictResolved confirms that a conflict was applied or discarded.

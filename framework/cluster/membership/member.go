@@ -111,13 +111,8 @@ func (m *Member) Token() (string, error) {
 // Remove implements Cluster.
 func (m *Member) Remove(ctx context.Context, station id.Station, force bool) error {
 	if !force && slices.Contains(m.Node.Active(), station) {
-		conflicts, err := m.Replicator.ConflictsAt(ctx, station)
-		if err != nil {
+		if err := m.Replicator.CheckRemovable(ctx, station); err != nil {
 			return err
-		}
-		if len(conflicts) > 0 {
-			return errs.New(errs.Conflict, "station_has_conflicts", "Station %q holds conflicts, which would be lost. "+
-				"Run \"station cluster conflicts ls\" and apply or discard them, or remove the station with --force.", station)
 		}
 	}
 	return m.Node.Remove(ctx, station)

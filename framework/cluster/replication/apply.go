@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -155,19 +156,15 @@ func (a *application) checkOwner(tx kernel.Tx, shared lineage.Replica) (creates 
 	return false, errOtherOwner(a.Object)
 }
 
-// checkUnchanged returns an error if the home has run a migration since the shared commit, or has given one of the conflict's keys or
-// files another value.
+// checkUnchanged returns an error if the home has changed a migration marker, or one of the conflict's keys or files, since the shared
+// commit. An equal value counts too, because both sides may have added the same amount to a total.
 func (a *application) checkUnchanged(ctx context.Context, tx kernel.Tx, shared lineage.Replica) error {
 	var changed []string
-	for key := range tx.Markers() {
-		if tx.KeyChanged(key) > shared.Stamp {
-			changed = append(changed, "the data format (by a migration)")
-			break
-		}
+	if tx.MarkersChanged() > shared.Stamp {
+		changed = append(changed, "the data format (by a migration or a restore)")
 	}
 	for _, c := range a.State {
-		value, _ := tx.Get(c.Key)
-		if !keyspace.IsReserved(c.Key) && string(value) != string(c.Value) && tx.KeyChanged(c.Key) > shared.Stamp {
+		if !keyspace.IsReserved(c.Key) && tx.KeyChanged(c.Key) > shared.Stamp {
 			changed = append(changed, "the key "+strconv.Quote(c.Key))
 		}
 	}
@@ -187,6 +184,12 @@ func (a *application) checkUnchanged(ctx context.Context, tx kernel.Tx, shared l
 		"To write the conflict's values anyway, apply it with --force.", a.Object, textutil.Clip(strings.Join(changed, ", "), 300))
 }
 
+// endsJob reports whether a change removes a job that the home still has, because the branch has run or canceled it.
+func endsJob(tx kernel.Tx, c storage.StateChange) bool {
+	_, waits := tx.Get(c.Key)
+	return waits && c.Deleted && keyspace.IsJob(c.Key) && !jobs.IsSchedule(c.Key) && !jobs.IsDelivery(c.Key)
+}
+
 // stageKeys stages the keys. It refuses changes that only a script or the station can make, rather than applying a part of a call.
 func (a *application) stageKeys(tx kernel.Tx, creates bool) (err error) {
 	expires := map[string]time.Time{}
@@ -198,7 +201,8 @@ func (a *application) stageKeys(tx kernel.Tx, creates bool) (err error) {
 			expires[key], err = time.Parse(`"`+time.RFC3339+`"`, string(c.Value))
 		case creates && (c.Key == keyspace.Instance || keyspace.IsMigration(c.Key)):
 			tx.SetReserved(c.Key, c.Value)
-		case isWork(c), keyspace.IsReceipt(c.Key) && !c.Deleted, keyspace.IsMigration(c.Key), strings.HasPrefix(c.Key, keyspace.Static):
+		case isWork(c), endsJob(tx, c), keyspace.IsReceipt(c.Key) && !c.Deleted, keyspace.IsMigration(c.Key),
+			strings.HasPrefix(c.Key, keyspace.Static):
 			return errs.New(errs.Conflict, "conflict_not_applicable", "The conflict cannot be applied, because it includes a job, "+
 				"a message, a migration or a deployment. Copy what you need from the conflict, and then discard it.")
 		case keyspace.IsReserved(c.Key):

@@ -29,16 +29,17 @@ func (c *clock) Now() time.Time {
 	return time.Now().Add(c.ahead)
 }
 
-// Advance implements model.TestStation.
-func (s *station) Advance(ctx context.Context, d time.Duration) error {
+// Advance implements model.TestStation. It has no deadline of its own, because the test's VM checks its time limit after each job.
+func (s *station) Advance(d time.Duration) error {
+	ctx := s.ctx
 	return s.outside(ctx, func() error {
 		s.stopped, s.failure = s.Now(), nil
-		defer func() { s.stopped = time.Time{} }()
+		defer func() { s.ahead, s.stopped = time.Until(s.stopped), time.Time{} }() // after a failure, the clock stays at that job's time
 		until, keysUntil := s.stopped.Add(d), s.keyTime.Add(d)
 		if err := s.runJobs(ctx, until, keysUntil); err != nil {
 			return err
 		}
-		s.ahead, s.keyTime = time.Until(until), keysUntil
+		s.stopped, s.keyTime = until, keysUntil
 		return nil
 	})
 }
@@ -58,6 +59,7 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 		if object == "" || due > last {
 			break
 		}
+		began, scripted := time.Now(), s.scripted
 		at := time.UnixMicro(int64(due))
 		s.stopped = slices.MaxFunc([]time.Time{s.stopped, at}, time.Time.Compare)
 		if at.After(s.keyTime) {
@@ -73,7 +75,7 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 			}
 		}
 		if err = cmp.Or(s.failure, refused, s.settle()); err == nil {
-			err = s.test.Script.AfterJob()
+			err = s.test.Script.AfterJob(time.Since(began) - (s.scripted - scripted))
 		}
 	}
 	return err

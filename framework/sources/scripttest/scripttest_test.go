@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/framework/workspace/offline"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 func loader(t *testing.T, source string) func() (*luahost.VM, error) {
@@ -290,4 +291,39 @@ function test_files() local data = ("x"):rep(2 ^ 22) while true do files.put("bi
 		wantOutcomes(t, r, "test_jobs passed", "test_mock failed no",
 			"test_files failed The requests and calls of one test can write at most 64 MiB.")
 	})
+}
+
+func TestClockAfterFailedJob(t *testing.T) {
+	wantOutcomes(t, run(t, `function work() error("crashed") end
+function test_clock()
+  local began = time.now()
+  schedule.after(3600, "work", nil, { retries = 0 })
+  assert(not pcall(test.advance, 7200))
+  assert(time.now() - began >= 3600 and time.now() - began < 7200)
+end`, options()), "test_clock passed")
+}
+
+// TestMockCallsOtherObjects has a mock function call other objects while the test's own call to "pay" is waiting for it.
+func TestMockCallsOtherObjects(t *testing.T) {
+	o := options()
+	o.Others = scripttest.Objects{}
+	for name, source := range map[id.Object]string{
+		"pay":  `function GET() end function POST() return http.fetch{ url = "https://bank.example/" }.json end`,
+		"slow": `function GET() while true do end end`,
+	} {
+		load := loader(t, source)
+		o.Others[name] = scripttest.Script{Version: 1, Load: func(func()) (*luahost.VM, error) { return load() }}
+	}
+	const source = `function test_mock()
+  test.answer(function() return { json = (objects.call("%s", "GET")) } end)
+  assert(objects.call("pay", "POST").code == "call_cycle")
+end`
+	wantOutcomes(t, run(t, fmt.Sprintf(source, "pay"), o), "test_mock passed")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond) // the call to "slow" ends only at the deadline
+	defer cancel()
+	r, err := scripttest.Run(ctx, loader(t, fmt.Sprintf(source, "slow")), o)
+	if err != nil || r.Tests[0].Outcome != scripttest.Failed {
+		t.Errorf("got %+v, %v; want a failed test", r, err)
+	}
 }

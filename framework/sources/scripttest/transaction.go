@@ -3,6 +3,8 @@ package scripttest
 import (
 	"cmp"
 	"context"
+	"slices"
+	"time"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
@@ -18,7 +20,9 @@ type transaction struct {
 	call   model.Call       // the test function's call
 	policy *instance.Policy // nil unless the script under test has instances
 	own    object
-	calls  int // number of other calls whose scripts are running
+
+	running  []id.Object   // the objects of the other calls whose scripts are running, outermost first
+	scripted time.Duration // how long those calls have run in total
 
 	beginning bool              // the next call is the test function's
 	opened    chan model.Object // receives that call's transaction
@@ -79,7 +83,7 @@ func (s *station) inside(f func() error) error {
 
 // outside commits the test function's transaction, runs f and begins the next transaction. The calls that f makes end with ctx.
 func (s *station) outside(ctx context.Context, f func() error) error {
-	if s.calls > 0 {
+	if len(s.running) > 0 {
 		return errs.New(errs.Script, "", "a job cannot send the test's requests or move its clock; do that in the test function")
 	}
 	defer func(outer context.Context) { s.ctx = outer }(s.ctx)
@@ -101,7 +105,7 @@ func (s *station) outside(ctx context.Context, f func() error) error {
 
 // Commit implements model.TestStation.
 func (s *station) Commit(ctx context.Context) error {
-	if s.calls > 0 {
+	if len(s.running) > 0 {
 		return nil
 	}
 	return s.outside(ctx, func() error { return nil })
@@ -121,6 +125,8 @@ func (o *object) Invoke(c model.Call) (model.Result, error) {
 			return model.Result{}, err
 		}
 	}
+	// A mock function would wait in vain for the objects whose request it is answering.
+	c.Chain = slices.DeleteFunc(slices.Clone(s.running), func(name id.Object) bool { return name == s.call.Object })
 	result, err := o.Object.Invoke(c)
 	if len(s.cleanup) > 0 {
 		err = cmp.Or(s.Commit(s.ctx), err)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -46,31 +47,30 @@ func conflictFlags() *pflag.FlagSet {
 	return f
 }
 
-// conflicts returns the station's response and the conflicts in it. It warns if the list may be incomplete.
-func (c *call) conflicts() (page, []apitypes.Conflict, error) {
-	listed, err := c.allPages(conflictsPath, "conflicts")
+// conflicts returns the station's response, both raw and decoded. It warns if the list may be incomplete.
+func (c *call) conflicts() (listed page, all apitypes.ConflictList, err error) {
+	listed, err = c.allPages(conflictsPath, "conflicts")
 	if err != nil {
-		return listed, nil, err
+		return listed, all, err
 	}
-	var all apitypes.ConflictList
 	if err := json.Unmarshal(listed.response, &all); err != nil {
-		return listed, nil, c.noStation("%w", err)
+		return listed, all, c.noStation("%w", err)
 	}
 	for _, station := range all.MissingStations {
 		c.warn(fmt.Sprintf("the station %q is not responding, so its conflicts are not included", station))
 	}
-	return listed, all.Conflicts, nil
+	return listed, all, nil
 }
 
 // selectConflicts returns the conflicts that the argument or --all selects. Those of mounted instances come last, because another
-// conflict may create their tenant.
-func (c *call) selectConflicts() ([]apitypes.Conflict, error) {
+// conflict may create their tenant. partial means that a station that is not responding may hold more.
+func (c *call) selectConflicts() (selected []apitypes.Conflict, partial bool, err error) {
 	if c.is("all") == (c.arg(0) != "") {
-		return nil, cli.Usage("specify either a conflict, a pattern or --all (see %s --help)", c.CommandPath())
+		return nil, false, cli.Usage("specify either a conflict, a pattern or --all (see %s --help)", c.CommandPath())
 	}
 	_, all, err := c.conflicts()
 	var first, last []apitypes.Conflict
-	for _, conflict := range all {
+	for _, conflict := range all.Conflicts {
 		_, mounted := instance.TenantOf(conflict.ObjectID)
 		switch {
 		case conflict.ConflictID != c.arg(0) && !token.Scope(c.arg(0)).Contains(conflict.ObjectID): // an empty scope contains all objects
@@ -80,15 +80,17 @@ func (c *call) selectConflicts() ([]apitypes.Conflict, error) {
 			first = append(first, conflict)
 		}
 	}
-	if err == nil && len(first)+len(last) == 0 && !c.is("all") {
+	selected = slices.Concat(first, last)
+	partial = len(all.MissingStations) > 0 && (len(selected) != 1 || selected[0].ConflictID != c.arg(0))
+	if err == nil && len(selected) == 0 && !partial && !c.is("all") {
 		err = cli.Exit(cli.NotFound, fmt.Errorf("no conflict matches %q; it may have been applied or discarded already", c.arg(0)))
 	}
-	return slices.Concat(first, last), err
+	return selected, partial, err
 }
 
 // resolveConflicts sends a request for each selected conflict, names those that are refused, and prints a summary.
 func (c *call) resolveConflicts(verb, done, method, suffix string) error {
-	selected, err := c.selectConflicts()
+	selected, partial, err := c.selectConflicts()
 	if err == nil && len(selected) > 0 {
 		err = c.confirm(fmt.Sprintf("%s %s?", verb, cli.Counted(len(selected), "conflict", "conflicts")))
 	}
@@ -111,6 +113,9 @@ func (c *call) resolveConflicts(verb, done, method, suffix string) error {
 	}
 	if resolved < len(selected) {
 		return fmt.Errorf("refused %s", cli.Counted(len(selected)-resolved, "conflict", "conflicts"))
+	}
+	if partial {
+		return errors.New("more conflicts may be on a station that is not responding; start it, and run the command again")
 	}
 	return nil
 }
