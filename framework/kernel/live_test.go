@@ -2,6 +2,7 @@ package kernel
 
 import (
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -53,7 +54,7 @@ func TestStampsSurviveUndo(t *testing.T) {
 			{Key: "b", Deleted: true, Stamp: hlc.Stamp{Time: 2, Station: "s"}},
 		}})
 		o := &object{live: l, d: &Dispatcher{}}
-		o.d.Limits.State, o.d.Limits.Staged = 1<<20, 1<<20
+		o.d.Limits.State, o.d.Limits.Staged, o.d.KeyTime = 1<<20, 1<<20, time.Now
 		want := map[string]hlc.Stamp{"a": {Time: 1, Station: "s"}, "b": {Time: 2, Station: "s"}}
 		for at := hlc.Time(3); at < 3+hlc.Time(rapid.IntRange(1, 8).Draw(t, "calls")); at++ {
 			tx := &transaction{o: o}

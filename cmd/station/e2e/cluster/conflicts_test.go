@@ -54,6 +54,7 @@ func TestSeatIsSoldOnce(t *testing.T) {
 		c.want("GET", "/objects/"+seat, "", `"count":1`)
 	}
 	c.fails("station cluster remove station3", "holds conflicts")
+	c.fails("station cluster conflicts discard --yes 'memo*'", `no conflict matches "memo*"`)
 	c.run("station cluster conflicts apply --yes seat_a && station cluster conflicts discard --yes '*_b'")
 	c.want("GET", "/objects/seat_a", "", `"count":2`)
 	c.want("GET", "/objects/seat_b", "", `"count":1`)
