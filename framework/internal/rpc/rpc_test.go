@@ -121,3 +121,20 @@ func TestDownload(t *testing.T) {
 		}
 	}
 }
+
+// FuzzFrames checks that no request or response makes a station panic or allocate what a length claims.
+func FuzzFrames(f *testing.F) {
+	f.Add("h\x00\x00\x00\x00\x00\x00\x00\x02{}v\x00\x00\x00\x00\x00\x00\x00\x011")
+	f.Add("v\xff\xff\xff\xff\xff\xff\xff\xff")
+	f.Add("h\x00\x00\xff\xff\xff\xff\xff\xff")
+	f.Fuzz(func(t *testing.T, frames string) {
+		e := New("here", func(w http.ResponseWriter, _ *http.Request, _ id.Station) error {
+			_, err := io.WriteString(w, frames)
+			return err
+		})
+		e.Route = func(context.Context, id.Object) (id.Station, func(), error) { return "", func() {}, nil }
+		call := Register(e, "/f", func(_ context.Context, _ id.Station, q int) (int, error) { return q, nil })
+		_, _ = call(t.Context(), "there", 1) // any outcome is valid
+		e.Serve(httptest.NewRecorder(), httptest.NewRequest(http.MethodPost, "/f", strings.NewReader(frames)), "there")
+	})
+}

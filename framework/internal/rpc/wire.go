@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"io"
+	"math"
 	"net/http"
 
 	"github.com/dbbasic/station/sdk/errs"
@@ -19,6 +20,8 @@ const (
 	endFrame    = 'e' // an *errs.Error, which is nil on success
 
 	prefixBytes = 1 + 8
+	// maxReserved is the most memory that a frame gets before its payload has arrived.
+	maxReserved = 8 << 20
 )
 
 // header starts a request.
@@ -61,11 +64,12 @@ func readFrame(r io.Reader, v any) error {
 	if _, err := io.ReadFull(r, prefix); err != nil {
 		return err
 	}
-	payload := make([]byte, binary.BigEndian.Uint64(prefix[1:]))
-	if _, err := io.ReadFull(r, payload); err != nil {
+	length := binary.BigEndian.Uint64(prefix[1:])
+	payload := bytes.NewBuffer(make([]byte, 0, min(length, maxReserved)+bytes.MinRead))
+	if _, err := io.CopyN(payload, r, int64(min(length, math.MaxInt64))); err != nil {
 		return err
 	}
-	return decode(payload, v)
+	return decode(payload.Bytes(), v)
 }
 
 // decode decodes a payload into v, which may keep it. An empty []byte is decoded as nil.
@@ -115,10 +119,11 @@ func (w *receiver[A]) Flush()              {} // the transport aborts a response
 func (w *receiver[A]) Write(b []byte) (int, error) {
 	w.pending = append(w.pending, b...)
 	for w.err == nil && len(w.pending) >= prefixBytes {
-		end := prefixBytes + binary.BigEndian.Uint64(w.pending[1:])
-		if end > uint64(len(w.pending)) {
+		length := binary.BigEndian.Uint64(w.pending[1:])
+		if length > uint64(len(w.pending)-prefixBytes) {
 			break
 		}
+		end := prefixBytes + length
 		w.err = w.receive(w.pending[0], w.pending[prefixBytes:end:end])
 		w.pending = w.pending[end:]
 	}

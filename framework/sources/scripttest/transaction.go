@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// transaction gives a test function a series of real transactions. Each is an ordinary call whose script only hands over its
+// transaction runs a test function in a series of real transactions. Each is an ordinary call whose script only hands over its
 // model.Object and waits. That call holds the object's mailbox, so it has to end before a request or a job can run.
 type transaction struct {
 	call   model.Call       // the test function's call
