@@ -146,7 +146,8 @@ func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
 	}
-	if err := in.write(importMarker(in.name), bytes.NewReader(appendWithRemovals(nil, in.beforeInfo.Sequence, in.tip.removals))); err != nil {
+	marker := appendWithRemovals(nil, in.beforeInfo.Sequence, in.tip.removals)
+	if err := in.write(importMarker(in.name), bytes.NewReader(marker)); err != nil {
 		return err
 	}
 	if err := errors.Join(in.s.fs.SyncDir("incoming"), in.s.fs.SyncDir(".")); err != nil {

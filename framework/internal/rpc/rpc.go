@@ -119,7 +119,7 @@ func emitAll(ctx context.Context, content io.Reader, emit func([]byte)) error {
 		if n > 0 {
 			emit(piece[:n])
 		}
-		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is not a clean end
+		if err == io.EOF { // a wrapped io.EOF is not a clean end
 			return nil
 		} else if err != nil {
 			return err

@@ -28,7 +28,8 @@ var conflictCommands = []command{
 	}},
 	{"show", "", func(c *call) error { return c.show(conflictsPath + "/" + url.PathEscape(c.arg(0))) }},
 	{"apply", "all force yes", func(c *call) error {
-		c.warn("applying writes keys and files without running the script, so it can break the script's rules, such as one booking per seat")
+		c.warn("applying writes keys and files without running the script, so it " +
+			"can break the script's rules, such as one booking per seat")
 		suffix := "/apply"
 		if c.is("force") {
 			suffix += "?force=true"
