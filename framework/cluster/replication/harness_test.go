@@ -230,7 +230,7 @@ func (s *station) send(w http.ResponseWriter, r *http.Request, to id.Station) er
 	if other == nil {
 		return errs.New(errs.Unavailable, "home_down", "The station is not responding.")
 	}
-	if s.net.fetches != nil && r.URL.Path == "/replication/file" {
+	if r.URL.Path == "/replication/file" && s.net.fetches != nil {
 		proceed := make(chan struct{})
 		s.net.fetches <- proceed
 		<-proceed
