@@ -79,7 +79,7 @@ func TestUnfinishedRestore(t *testing.T) {
 		if strings.Contains(summary, `"kind":"restore"`) != unfinished || unfinished && !strings.Contains(summary, "critical") {
 			t.Fatalf("unfinished is %v, but the health is %s", unfinished, summary)
 		}
-		manifest, err := s.parts.Backups.Create(t.Context(), io.Discard)
+		manifest, err := s.parts.Backups.Create(t.Context(), io.Discard, "")
 		must(t, err)
 		if (manifest.Err() != nil) != unfinished {
 			t.Fatalf("unfinished is %v, but a backup lacks %v", unfinished, manifest.Failed)
@@ -198,7 +198,7 @@ func TestBackupDuringRestore(t *testing.T) {
 
 	r, w := io.Pipe()
 	go func() {
-		_, err := s.parts.Backups.Create(t.Context(), w)
+		_, err := s.parts.Backups.Create(t.Context(), w, "")
 		w.CloseWithError(err)
 	}()
 	_, err := r.Read(make([]byte, 1))
@@ -215,7 +215,7 @@ func TestBackupDuringRestore(t *testing.T) {
 		Replace: true,
 		Progress: func(done, _ int) {
 			if done == 0 {
-				creating.Go(func() { manifest, createErr = s.parts.Backups.Create(t.Context(), io.Discard) })
+				creating.Go(func() { manifest, createErr = s.parts.Backups.Create(t.Context(), io.Discard, "") })
 			}
 		},
 	})
@@ -240,7 +240,7 @@ function GET() return state.get("price") / %d end
 
 	r, w := io.Pipe()
 	go func() {
-		_, err := s.parts.Backups.Create(t.Context(), w)
+		_, err := s.parts.Backups.Create(t.Context(), w, "")
 		w.CloseWithError(err)
 	}()
 	var file strings.Builder

@@ -45,8 +45,7 @@ func exportOf(t testing.TB, object id.Object) []byte {
 func build(t testing.TB, m Manifest, write func(*writer)) []byte {
 	t.Helper()
 	var b bytes.Buffer
-	w, err := newWriter(&b)
-	must(t, err)
+	w := newWriter(&b)
 	write(w)
 	must(t, w.jsonEntry(deploymentsEntry, nil))
 	must(t, w.close(&m))

@@ -89,10 +89,11 @@ type writer struct {
 	buffer []byte
 }
 
-func newWriter(to io.Writer) (*writer, error) {
+func newWriter(to io.Writer) *writer {
 	out := &output{to: bufio.NewWriterSize(to, bufferSize), hash: sha256.New()}
 	w := &writer{out: out, tar: tar.NewWriter(out), buffer: make([]byte, bufferSize)}
-	return w, w.entry(formatEntry, fmt.Appendf(nil, "%s%d\n", formatPrefix, Format))
+	_ = w.entry(formatEntry, fmt.Appendf(nil, "%s%d\n", formatPrefix, Format)) // only fills the buffer
+	return w
 }
 
 func (w *writer) entry(name string, content []byte) error {

@@ -2,16 +2,15 @@ package deploy
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/migrate"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 )
 
 // dryRun tries the pending migrations of a plan that has no obstacle, and records the results in its steps.
@@ -52,9 +51,6 @@ func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step) e
 // maxTried is the number of instances on which a migration is tried.
 const maxTried = 1000
 
-// errEnough ends tryOnInstances.
-var errEnough = errors.New("enough instances were tried")
-
 // tryOnInstances is tryMigrations for a script with instances. It adds up the results of as many instances as time allows, and stops at the
 // first failure.
 func (m *Manager) tryOnInstances(ctx context.Context, p *Plan, s *sources.Step) error {
@@ -62,15 +58,18 @@ func (m *Manager) tryOnInstances(ctx context.Context, p *Plan, s *sources.Step) 
 		s.Migrations[i].Finished = true
 	}
 	tried, began := 0, time.Now()
-	err := m.Sources.Archives.EachInstance(ctx, s.Object, func(name id.Object) error {
+	for name, err := range m.Sources.Archives.Instances(ctx, instance.Prefix(s.Object)) {
+		if err != nil {
+			return err
+		}
 		if tried == maxTried || time.Since(began) > migration.DryRunTime {
 			s.Caveats = append(s.Caveats, fmt.Sprintf("The migrations were tried on only the first %d instances.", tried))
-			return errEnough
+			return nil
 		}
 		tried++
 		report, err := migrate.DryRun(ctx, m.Sources.Kernel, name, s.Script)
 		if errs.Is(err, errs.NotFound) { // deleted in the meantime
-			return nil
+			continue
 		}
 		for _, r := range report.Migrations {
 			if i := slices.IndexFunc(s.Migrations, func(other sources.Migration) bool { return other.Name == r.Name }); i >= 0 {
@@ -81,13 +80,12 @@ func (m *Manager) tryOnInstances(ctx context.Context, p *Plan, s *sources.Step) 
 			}
 			if r.Err != nil {
 				p.addProblem(MigrationCheck, s, r.Name, errs.From(r.Err).Text()+" (on "+string(name)+")", errs.From(r.Err).Line)
-				return errEnough
+				return nil
 			}
 		}
-		return err
-	})
-	if errors.Is(err, errEnough) {
-		return nil
+		if err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
