@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -19,13 +20,21 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 		return nil, err
 	}
 	backups, err := x.BackupSchedule.List(ctx)
+	if err != nil && errs.From(err).Code != schedule.CodeOff {
+		return nil, err
+	}
+	replaced, err := x.BackupSchedule.ListReplaced(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if !at.IsZero() {
 		backups = slices.DeleteFunc(backups, func(b schedule.Backup) bool { return b.Time.After(at) })
 	}
-	list := &apitypes.BackupList{Backups: convertAll(backups, toBackup)}
+	all := slices.Concat(replaced, backups)
+	if len(replaced) > 0 {
+		slices.SortStableFunc(all, func(a, b schedule.Backup) int { return b.Time.Compare(a.Time) })
+	}
+	list := &apitypes.BackupList{Backups: convertAll(all, toBackup)}
 	if latest := schedule.Latest(backups, time.Now()); latest != nil {
 		list.Latest = new(toBackup(latest))
 	}
@@ -33,7 +42,14 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 }
 
 func toBackup(b *schedule.Backup) apitypes.Backup {
-	return apitypes.Backup{BackupID: b.ID, Timestamp: apitypes.Time(b.Time), Size: b.Size, State: string(b.State), Foreign: b.Foreign}
+	return apitypes.Backup{
+		BackupID:  b.ID,
+		Timestamp: apitypes.Time(b.Time),
+		Size:      b.Size,
+		State:     string(b.State),
+		Foreign:   b.Foreign,
+		Replaced:  schedule.IsReplaced(b.ID),
+	}
 }
 
 // backupStatus serves GET /api/backups/status.
@@ -87,8 +103,16 @@ func (x backupHandler) startBackupTask(ctx context.Context, start func() error) 
 	return before, nil
 }
 
-// restoreScheduled serves POST /api/backups/restore. As with an uploaded backup, reading stops if the client disconnects.
-func (x backupHandler) restoreScheduled(ctx context.Context, _ id.Object, p args) error {
+// restoreKept serves POST /api/restore. As with an uploaded backup, reading stops if the client disconnects.
+func (x backupHandler) restoreKept(ctx context.Context, _ id.Object, p args) error {
+	if schedule.IsReplaced(p["backup_id"]) {
+		r, err := x.BackupSchedule.OpenReplaced(x.r.Context(), p["backup_id"])
+		if err != nil {
+			return err
+		}
+		defer r.Close() //nolint:errcheck // read-only
+		return x.restoreFrom(ctx, r, p)
+	}
 	dryRun, err := boolParam(p, "dry_run")
 	if err != nil {
 		return err

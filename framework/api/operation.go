@@ -19,7 +19,7 @@ type operation struct {
 	// action names the operation in the audit trail, in the form "noun.verb". Mutating operations are always recorded, using the pattern as
 	// the name if action is empty. Other operations are recorded only if they set action.
 	action string
-	// at selects the station that serves the request. It is set only for paths under /api/objects/{id} and /api/backups.
+	// at selects the station that serves the request. It is set only for paths under /api/objects/{id}, and for backups.
 	at placement
 	// needs is the required access right. An operation that does not set this field is refused for every caller.
 	needs right

@@ -2,43 +2,54 @@ package backup
 
 import (
 	"context"
+	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 const (
-	blockSlack   = 4 << 10  // a file occupies whole disk blocks
-	objectSlack  = 32 << 10 // for an object's folders and tables
-	restoreSlack = 1 << 20  // for the journal
+	objectSlack  = 32 << 10      // for the folders and tables of an object that is not an instance
+	restoreSlack = 2 * chunkSize // for the journal, and for a staged file that has been imported only in part
 )
 
-// room returns an estimate of the disk space that the export occupies once it is imported.
-func (e *staged) room() int64 { return e.Size + int64(e.Files)*blockSlack + objectSlack }
+// room returns an estimate of the disk space that the export occupies once it is imported. The tar headers of an instance are about as
+// large as its tables. A higher estimate would refuse a backup of many instances on the very disk that held them.
+func (e *staged) room() int64 {
+	if e.Head == 0 {
+		return e.Size + e.Padding
+	}
+	return e.Size + e.Padding + objectSlack
+}
 
-// checkRoom returns an error unless every object fits on the disk when its turn comes. Storage removes a deleted object in the
-// background, so its space counts only for the objects that follow it.
+// checkRoom returns an error unless every object fits on the disk when its turn comes. A new object takes the place of its staged export
+// as it is imported. A replaced object and its export free their space only for the objects that follow it.
 func (r *restore) checkRoom(ctx context.Context) error {
 	var used int64
 	for s, e := range r.exports {
 		if s.folder == modulesFolder {
 			used += e.room()
 		}
-		if r.DryRun { // nothing was staged
-			used += e.Size
-		}
+	}
+	if r.DryRun { // nothing was staged
+		used += r.stage.size
 	}
 	peak := used
 	for i, item := range r.items {
-		old, err := r.Store.Sizes(ctx, []id.Object{r.plan[i].ID})
-		if err != nil {
-			return err
+		e, p := r.exports[section{objectsFolder, item.ID}], &r.plan.Objects[i]
+		if r.needsIntent(p) {
+			old, err := r.Store.Sizes(ctx, []id.Object{p.ID})
+			if err != nil {
+				return err
+			}
+			peak = max(peak, used+e.room())
+			used -= old[0]
 		}
-		e := r.exports[section{objectsFolder, item.ID}]
-		peak = max(peak, used+e.room())
-		used += e.room() - old[0]
+		used += e.room() - e.Size
+		peak = max(peak, used)
 	}
-	return r.needRoom(ctx, peak+restoreSlack)
+	return r.needRoom(ctx, peak+min(restoreSlack, r.stage.size+1<<20))
 }
 
 // needRoom returns errs.Unavailable if the disk is known to have fewer than size bytes free.
@@ -49,4 +60,12 @@ func (m *Manager) needRoom(ctx context.Context, size int64) error {
 	}
 	return errs.New(errs.Unavailable, "no_room",
 		"Nothing was restored, because the disk is too full. Free at least %d MiB more.", (size-int64(disk.Free))>>20+1)
+}
+
+// awaitRoom gives storage, which deletes files in the background, a moment to keep up with an import on a disk that is almost full.
+func (m *Manager) awaitRoom(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for m.needRoom(ctx, 2*restoreSlack) != nil && timeutil.Sleep(ctx, 10*time.Millisecond) {
+	}
 }

@@ -1,260 +1,172 @@
 package backup
 
 import (
-	"bufio"
-	"cmp"
+	"bytes"
 	"context"
-	"encoding/json"
+	"crypto/rand"
 	"fmt"
 	"io"
-	"sync"
-	"time"
 
-	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/observe/health"
-	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Storage cannot replace an object atomically, so a restore deletes the object and then imports it. To survive a crash between the two
-// steps, the restore stages its exports in a file in storage and records which object it is about to replace.
-const (
-	stagedFile = "exports"
-	intentKey  = "replacing"
-)
+// A restore can read its backup only once, and must check all of it before it changes anything. It therefore copies the exports to a
+// stage: one stream of bytes, stored as a series of files in Staging. It deletes each file once its content has been imported, so that the
+// disk does not have to hold the data twice.
 
-const (
-	retryPause    = time.Second // between attempts to finish an interrupted replacement; doubles
-	maxRetryPause = 30 * time.Second
-	cleanupTime   = 30 * time.Second // limits the cleanup after a restore
-)
+// chunkSize is the size of each file of the stage except the last, in bytes.
+const chunkSize = 4 << 20
 
-// span is the position of an export in the staged file, in bytes.
+// span is the position of an export in a stage, in bytes.
 type span struct {
+	Run          string // identifies the stage; empty for that of version 0.1.0, which is a single file
 	Offset, Size int64
 }
 
-// intent holds the information needed to import one staged object.
-type intent struct {
-	sources.Restoration
-	Export span
-	Room   int64     // disk space that the import needs, in bytes
-	Time   time.Time // when the replacement started
-}
-
-// counter counts the bytes that are written to it.
-type counter struct {
-	to   io.Writer
-	size int64
-	err  error
-}
-
-func (c *counter) Write(b []byte) (int, error) {
-	n, err := c.to.Write(b)
-	c.size += int64(n)
-	c.err = cmp.Or(c.err, err)
-	return n, err
-}
-
-// stage prepares the restore and stores the staged file. If the restore is refused, nothing is stored.
-func (r *restore) stage(ctx context.Context, from io.Reader) error {
-	content, w := io.Pipe()
-	var upload storage.Upload
-	stored := make(chan error, 1)
-	go func() {
-		var err error
-		upload, err = r.Store.WriteFile(ctx, r.Staging.Object(), content)
-		_ = content.CloseWithError(err) // unblocks the writer
-		stored <- err
-	}()
-	buffered := bufio.NewWriterSize(w, bufferSize)
-	err := r.prepare(ctx, from, buffered)
-	if err == nil {
-		err = buffered.Flush()
+// chunk returns the name of the file in which the span starts, and the span's offset and size in that file.
+func (s span) chunk() (name string, offset, size int64) {
+	if s.Run == "" {
+		return "exports", s.Offset, s.Size
 	}
-	_ = w.CloseWithError(err) // never fails
-	if err := cmp.Or(err, <-stored); err != nil {
+	offset = s.Offset % chunkSize
+	return fmt.Sprintf("%s-%d", s.Run, s.Offset/chunkSize), offset, min(s.Size, chunkSize-offset)
+}
+
+// skip returns the span without its first n bytes.
+func (s span) skip(n int64) span { return span{s.Run, s.Offset + n, s.Size - n} }
+
+// chunkNames returns the number of bytes that the span has in each file.
+func (s span) chunkNames() map[string]int64 {
+	sizes := map[string]int64{}
+	for s.Size > 0 {
+		name, _, size := s.chunk()
+		sizes[name], s = size, s.skip(size)
+	}
+	return sizes
+}
+
+// stage writes and releases the files of one restore.
+type stage struct {
+	*Manager
+	ctx      context.Context // for Write
+	discards bool            // only count the bytes, for a dry run
+
+	run    string
+	size   int64            // bytes written so far
+	buffer []byte           // the part of the last chunk that has been written
+	needed map[string]int64 // the bytes in each file that have not been released
+	err    error            // the first write error, so that a full disk is not mistaken for a damaged backup
+}
+
+func (m *Manager) newStage(ctx context.Context, discards bool) *stage {
+	return &stage{Manager: m, ctx: ctx, discards: discards, run: rand.Text(), needed: map[string]int64{}}
+}
+
+// Write appends to the stage. Call flush after the last write.
+func (s *stage) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0 && s.err == nil; {
+		n := min(len(rest), chunkSize-len(s.buffer))
+		s.buffer = append(s.buffer, rest[:n]...)
+		s.size += int64(n)
+		rest = rest[n:]
+		if len(s.buffer) == chunkSize {
+			s.err = s.flush(s.ctx)
+		}
+	}
+	return len(b), s.err
+}
+
+// flush stores the buffer as a file.
+func (s *stage) flush(ctx context.Context) error {
+	content := s.buffer
+	s.buffer = s.buffer[:0]
+	if s.discards || len(content) == 0 {
+		return nil
+	}
+	upload, err := s.Store.WriteFile(ctx, s.Staging.Object(), bytes.NewReader(content))
+	if err != nil {
 		return err
 	}
-	err = r.checkRoom(ctx)
-	if err == nil {
-		err = r.Staging.SetFile(ctx, stagedFile, &upload)
-	}
+	name, _, _ := span{Run: s.run, Offset: s.size - upload.Size}.chunk()
+	s.needed[name] = upload.Size
+	err = s.Staging.SetFile(ctx, name, &upload)
 	if err != nil {
-		_ = r.Store.DropUpload(context.WithoutCancel(ctx), r.Staging.Object(), upload.ID) // otherwise the upload expires
+		_ = s.Store.DropUpload(context.WithoutCancel(ctx), s.Staging.Object(), upload.ID) // otherwise the upload expires
 	}
 	return err
 }
 
-// readStaged calls use with one export from the staged file.
-func (m *Manager) readStaged(ctx context.Context, at span, use func(io.Reader) error) error {
-	_, r, err := m.Store.ReadFile(ctx, m.Staging.Object(), stagedFile, at.Offset)
-	if err != nil {
-		return err
-	}
-	defer r.Close() //nolint:errcheck // read-only
-	return use(bufio.NewReaderSize(io.LimitReader(r, at.Size), int(min(at.Size, bufferSize))))
-}
-
-// importStaged imports one object from the staged file.
-func (m *Manager) importStaged(ctx context.Context, in intent) (done sources.Imported, err error) {
-	err = m.readStaged(ctx, in.Export, func(r io.Reader) (err error) {
-		done, err = m.Sources.Archives.Restore(ctx, m.Store, in.Restoration, r)
-		return err
-	})
-	return done, err
-}
-
-// setIntent records the object that is about to be replaced. A nil intent clears the record.
-func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
-	var record json.RawMessage
-	if in != nil {
-		if record, err = json.Marshal(in); err != nil {
-			return err
-		}
-	}
-	return m.Staging.Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
-		return map[string]json.RawMessage{intentKey: record}, nil
-	})
-}
-
-// Start starts the background task that finishes replacing an object after a crash or a storage failure. The task ends when ctx is
-// done or stop is called.
-func (m *Manager) Start(ctx context.Context) (stop func()) {
-	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { m.recoverLoop(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
-}
-
-func (m *Manager) recoverLoop(ctx context.Context) {
-	for pause := retryPause; ctx.Err() == nil; {
-		m.staging.Lock()
-		err := m.settle(ctx)
-		m.staging.Unlock()
-		if err != nil {
-			if pause == retryPause && ctx.Err() == nil {
-				m.Log.Warn("cleanup after an interrupted restore failed; retrying", "error", err)
-			}
-			timeutil.Sleep(ctx, pause)
-			pause = min(2*pause, maxRetryPause)
+// release notes that a span is no longer needed, and deletes the files that only such spans are in.
+func (s *stage) release(ctx context.Context, at span) error {
+	for name, size := range at.chunkNames() {
+		s.needed[name] -= size
+		if s.needed[name] > 0 {
 			continue
 		}
-		pause = retryPause
-		select {
-		case <-ctx.Done():
-		case <-m.unsettled:
-		}
-	}
-}
-
-// settle cleans up after an interrupted restore. If the restore deleted an object without importing its replacement, settle imports the
-// replacement. It then discards the staged file. It never deletes an existing object, which may have changed since the interruption. The
-// caller holds m.staging.
-func (m *Manager) settle(ctx context.Context) error {
-	if !m.hasStaging() {
-		return nil
-	}
-	err := m.Staging.Load(ctx)
-	if err != nil {
-		return err
-	}
-	if record := m.Staging.Records()[intentKey]; record != nil {
-		err := m.finishReplacing(ctx, record)
-		m.failure.Store(&err)
-		if err != nil {
+		if err := s.Staging.SetFile(ctx, name, nil); err != nil {
 			return err
 		}
+		s.awaitRoom(ctx)
 	}
-	staged, err := m.Store.Files(ctx, storage.FilesQuery{Object: m.Staging.Object(), Limit: 1})
-	if err != nil || len(staged) == 0 {
-		return err
-	}
-	return m.Staging.SetFile(ctx, stagedFile, nil)
-}
-
-// finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
-func (m *Manager) finishReplacing(ctx context.Context, record json.RawMessage) error {
-	const advice = `run "station backup restore" again to restore the remaining objects`
-	var in intent
-	if err := json.Unmarshal(record, &in); err != nil {
-		m.Log.Error("the record of an interrupted restore is damaged", "error", err, "what_to_do", advice)
-		return nil
-	}
-	exists, err := m.Sources.Archives.Exists(ctx, in.Object)
-	if err == nil && !exists {
-		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
-	}
-	if err != nil {
-		return err
-	}
-	in.Replace = false
-	_, err = m.importStaged(ctx, in)
-	if err == nil {
-		m.Log.Warn("finished restoring an object after an interruption", "object", in.Object, "what_to_do", advice)
-		return nil
-	}
-	if errs.From(err).CodeOf() != "object_exists" {
-		return err
-	}
-	if err := m.checkNotRecreated(ctx, in); err != nil {
-		return err
-	}
-	m.Log.Warn("a restore was interrupted", "object", in.Object, "what_to_do", advice) // not deleted yet, or already imported
 	return nil
 }
 
-// checkNotRecreated returns errs.Conflict if a save or a deployment has created an empty object in place of the deleted one. Unlike the
-// old and the restored object, such an object has no version from before the restore.
-func (m *Manager) checkNotRecreated(ctx context.Context, in intent) error {
-	recreated := false
-	err := model.EachVersion(ctx, m.Store, in.Object, func(v *storage.Version) bool {
-		recreated = v.Time.After(in.Time)
-		return !recreated
-	})
-	if err != nil || !recreated {
+// deleteChunks deletes the files of all stages, except for those in keep.
+func (m *Manager) deleteChunks(ctx context.Context, keep map[string]int64) error {
+	for q := (storage.FilesQuery{Object: m.Staging.Object(), Limit: storage.MaxPage}); ; {
+		files, err := m.Store.Files(ctx, q)
+		if err != nil || len(files) == 0 {
+			return err
+		}
+		for _, f := range files {
+			q.After = f.Name
+			if keep[f.Name] > 0 {
+				continue
+			}
+			if err := m.Staging.SetFile(ctx, f.Name, nil); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// openStaged returns a reader for a span. If release is not nil, the reader calls it with each part that has been read.
+func (m *Manager) openStaged(ctx context.Context, at span, release func(context.Context, span) error) io.ReadCloser {
+	r, w := io.Pipe()
+	copyChunk := func() error {
+		name, offset, size := at.chunk()
+		_, content, err := m.Store.ReadFile(ctx, m.Staging.Object(), name, offset)
+		if err != nil {
+			return err
+		}
+		_, err = io.CopyN(w, content, size)
+		_ = content.Close() // read-only
+		if err == nil && release != nil {
+			err = release(ctx, span{at.Run, at.Offset, size})
+		}
+		at = at.skip(size)
 		return err
 	}
-	return errs.New(errs.Conflict, "object_exists", "A new object has taken its ID. Delete that object with \"station rm %s\".", in.Object)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		var err error
+		for at.Size > 0 && err == nil {
+			err = copyChunk()
+		}
+		_ = w.CloseWithError(err) // never fails
+	}()
+	return stagedReader{r, done}
 }
 
-// hasStaging reports whether this station is responsible for Staging.
-func (m *Manager) hasStaging() bool {
-	return m.Homes == nil || m.Cluster.Home(m.Staging.Object()) == m.Station
+// stagedReader is the result of openStaged.
+type stagedReader struct {
+	*io.PipeReader
+	done chan struct{} // closed when the goroutine that writes to the pipe has ended
 }
 
-// replacing returns the object that the intent record names, or "". It does no I/O.
-func (m *Manager) replacing() id.Object {
-	if !m.hasStaging() {
-		return ""
-	}
-	var in intent
-	_ = json.Unmarshal(m.Staging.Record(intentKey), &in) // usually there is no record, and finishReplacing reports a damaged one
-	return in.Object
-}
-
-// HealthReasons reports an object that a failed or interrupted restore has left without its data. It does no I/O.
-func (m *Manager) HealthReasons(context.Context) []health.Reason {
-	s := m.status()
-	if s.Replacing == "" || s.changing() {
-		return nil
-	}
-	r := health.Reason{
-		Kind:    health.ReasonRestore,
-		Grade:   health.Critical,
-		Object:  s.Replacing,
-		Problem: fmt.Sprintf("The data of %s is missing because a restore stopped while replacing it.", s.Replacing),
-		Advice:  `The station keeps trying to import its temporary copy. You can also run "station backup restore" again.`,
-	}
-	if err := m.failure.Load(); err != nil && *err != nil {
-		r.Problem += " Last attempt: " + health.Ended(errs.From(*err).Text())
-	}
-	return []health.Reason{r}
+func (r stagedReader) Close() error {
+	err := r.PipeReader.Close()
+	<-r.done
+	return err
 }

@@ -23,8 +23,11 @@ func (tx *transaction) LockForWrite() error {
 	if !tx.o.d.Store.Up() {
 		return storageDown() // fail now, while the client can still safely retry
 	}
+	if err := (Tx{tx}).CheckIntact(); err != nil {
+		return err
+	}
 	tx.locked = true
-	return Tx{tx}.CheckIntact()
+	return nil
 }
 
 // beginWrite waits until the call runs in the mailbox and no other call holds the write lock. It returns

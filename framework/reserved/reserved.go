@@ -140,31 +140,24 @@ func (t *Table) Update(ctx context.Context, change func(records map[string]json.
 // Object returns the ID of the object that holds the table, for reading and uploading its files.
 func (t *Table) Object() id.Object { return t.object }
 
-// SetFile stores an upload as one of the table's files, or deletes the file if u is nil. In a table that has files, the records describe
-// those files and become outdated when a file changes, so the same commit also deletes all of the records.
+// SetFile stores an upload as one of the table's files, or deletes the file if u is nil.
 func (t *Table) SetFile(ctx context.Context, name string, u *storage.Upload) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
-	if err := t.load(ctx); err != nil {
-		return err
+	if t.tip == nil {
+		if err := t.load(ctx); err != nil {
+			return err
+		}
 	}
 	f := storage.FileChange{File: storage.File{Name: name, Time: time.Now().UTC().Truncate(time.Microsecond), Deleted: u == nil}}
 	if u != nil {
 		f.Upload, f.Size, f.Hash = u.ID, u.Size, u.Hash
 	}
-	deleted := map[string]json.RawMessage{}
-	for key := range t.records {
-		deleted[key] = nil
-	}
-	if err := t.commit(deleted, []storage.FileChange{f}); err != nil {
+	err := t.commit(nil, []storage.FileChange{f})
+	if err != nil {
 		t.tip = nil
-		return err
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	clear(t.records)
-	t.revision.Add(1)
-	return nil
+	return err
 }
 
 func (t *Table) commit(changed map[string]json.RawMessage, files []storage.FileChange) error {

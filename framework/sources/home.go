@@ -96,25 +96,14 @@ func (o *Manager) awaitSources(ctx context.Context) {
 	}
 }
 
-// importAtHome implements Import and Restore. how is nil for an import.
-func (a *Archives) importAtHome(
-	ctx context.Context, to Importer, object id.Object, how *Restoration, r io.Reader,
-) (done Imported, err error) {
-	if a.m.Homes == nil || !a.m.Shared && !object.IsInstance() { // on Raft, an import makes this station the home
-		return a.importHere(ctx, to, object, how, r)
-	}
-	err = a.routedImport(ctx, object, how, r, func(result Imported) { done = result })
-	return done, err
-}
-
 // importRouted imports an object whose home is this station.
-func (a *Archives) importRouted(ctx context.Context, object id.Object, how *Restoration, r io.Reader, emit func(Imported)) error {
+func (a *Archives) importRouted(ctx context.Context, object id.Object, how Restoration, r io.Reader, emit func(Imported)) error {
 	if !object.IsInstance() {
 		if err := a.registerOrphan(ctx, object); err != nil {
 			return err
 		}
 	}
-	done, err := a.importHere(ctx, a.m.Importer, object, how, r)
+	done, err := a.importHere(ctx, a.m.Importer, how, r)
 	emit(done)
 	return err
 }

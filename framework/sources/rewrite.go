@@ -77,8 +77,7 @@ func (w *rewriter) copyParts(r io.Reader) error {
 }
 
 // copyPart copies one part of the archive. A part that needs editing is buffered in memory because its new size must be written in the tar
-// header, before the content. The buffers are bounded because the validator, which reads the same stream, limits the size of the state and
-// of the version list.
+// header, before the content.
 func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 	renumbers := w.after != (archive.After{})
 	switch {

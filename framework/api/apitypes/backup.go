@@ -2,32 +2,34 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// BackupObjects lists the objects that a backup would contain. These are the objects that a restore can replace.
-type BackupObjects struct {
-	OK
-	Objects []id.Object `json:"objects"` // sorted; includes objects whose script was removed
-}
-
 // RestoreEvent is an event in the response to a restore. The last event has either Result or Error.
 type RestoreEvent struct {
-	Done   int            `json:"done"`  // number of objects restored so far
-	Total  int            `json:"total"` // number of objects to restore
-	Result *RestoreResult `json:"result,omitzero"`
-	Error  *Error         `json:"error,omitzero"`
+	Saving bool `json:"saving,omitzero"` // the station is still saving the objects that it will replace
+	Done   int  `json:"done"`            // number of objects saved or restored so far
+	Total  int  `json:"total"`           // number of objects to restore
+
+	Preview *RestoreResult `json:"preview,omitzero"` // what a dry run would return; only in the first event
+	Result  *RestoreResult `json:"result,omitzero"`
+	Error   *Error         `json:"error,omitzero"`
 }
 
 // RestoreResult reports what a restore changed or, for a dry run, which objects would be restored.
 type RestoreResult struct {
 	BackupTime Time             `json:"backup_time"`
 	Objects    []RestoredObject `json:"objects"`
-	Modules    []RestoredModule `json:"modules"` // modules whose file differed from the backup; empty for a dry run
-	Missing    []BackupFailure  `json:"missing"` // what the backup lacks of the selected objects
+	Modules    []RestoredModule `json:"modules"`           // modules whose file differed from the backup; empty for a dry run
+	Missing    []BackupFailure  `json:"missing"`           // what the backup lacks of the selected objects
+	Warnings   []string         `json:"warnings,omitzero"` // the result does not repeat those of the preview
+
+	SavedAs string `json:"saved_as,omitzero"` // the ID of the backup that holds the objects as they were before the restore
+	Reverse string `json:"reverse,omitzero"`  // the command that restores that backup
 }
 
 // RestoredObject is one object in a RestoreResult.
 type RestoredObject struct {
 	ObjectID      id.Object    `json:"object_id"`
 	Replaced      bool         `json:"replaced"`                // an object with this ID existed
+	Deleted       bool         `json:"deleted,omitzero"`        // the object is deleted, because the restore that is being reversed created it
 	Removed       bool         `json:"removed,omitzero"`        // the object has no script file, as in the backup
 	WithheldHosts []string     `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
 	RenumberedBy  uint64       `json:"renumbered_by,omitzero"`  // amount added to the version numbers

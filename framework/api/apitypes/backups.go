@@ -2,20 +2,21 @@ package apitypes
 
 import "github.com/dbbasic/station/sdk/id"
 
-// BackupList lists the scheduled backups at the destination, newest first.
+// BackupList lists the backups that the station keeps, newest first.
 type BackupList struct {
 	OK
 	Backups []Backup `json:"backups"`
 	Latest  *Backup  `json:"latest,omitzero"` // the newest good backup in the list
 }
 
-// Backup is a scheduled backup.
+// Backup is a backup that the station keeps.
 type Backup struct {
 	BackupID  string `json:"backup_id"` // a file name, or the ID of a restic snapshot
 	Timestamp Time   `json:"timestamp"` // when the backup started
 	Size      int64  `json:"size"`      // before compression and deduplication
 	State     string `json:"state"`     // good, degraded, incomplete or damaged
 	Foreign   bool   `json:"foreign"`   // made by another station or before this station lost its data
+	Replaced  bool   `json:"replaced"`  // holds what a restore replaced; is kept in the data folder for seven days, and is never the latest
 }
 
 // BackupStatus describes the scheduled backups. Only Scheduled is present if no station has backup settings.

@@ -246,20 +246,6 @@ type RolledBack struct {
 	Notes []DeployNote `json:"notes,omitzero"`
 }
 
-// Imported confirms an import.
-type Imported struct {
-	SourceSaved
-	AddedModules     []string `json:"added_modules,omitzero"`     // paths of the modules that the station did not already have
-	DifferentModules []string `json:"different_modules,omitzero"` // paths of the station's modules that differ from the archive's
-	*PausedJobs               // set if the object has jobs or schedules
-}
-
-// PausedJobs counts the jobs and schedules of an imported object. None of them runs until the operator resumes the object's jobs.
-type PausedJobs struct {
-	WaitingJobs      int `json:"waiting_jobs"`
-	WaitingSchedules int `json:"waiting_schedules"`
-}
-
 // TestReport holds the results of a script's tests. The request succeeds even if tests fail.
 type TestReport struct {
 	OK

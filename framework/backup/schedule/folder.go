@@ -72,13 +72,19 @@ func (f *localFolder) list(context.Context) (backups []Backup, err error) {
 }
 
 func (f *localFolder) save(ctx context.Context, series string, write source) error {
+	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // the time in the name orders the backups
+	_, err := f.create(ctx, series, write)
+	return err
+}
+
+// create writes a backup, and returns its file name.
+func (f *localFolder) create(ctx context.Context, series string, write source) (string, error) {
 	if err := folder.Make(f.path); err != nil {
-		return err
+		return "", err
 	}
 	if err := f.remove(ctx, nil); err != nil { // partial files might be what fills the disk
-		return err
+		return "", err
 	}
-	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // makes the file name unique
 	stem := filepath.Join(f.path, "station-"+time.Now().UTC().Format(timeInName)+"-"+series)
 	var state State
 	err := folder.WriteFile(stem+".partial", 0o600, func(file io.Writer) (err error) {
@@ -94,12 +100,13 @@ func (f *localFolder) save(ctx context.Context, series string, write source) err
 		return w.Flush()
 	})
 	if err != nil {
-		return err
+		return "", err
 	}
+	path := stem + ".tar"
 	if state != Good {
-		return folder.Rename(stem+".partial", stem+"-"+string(state)+".tar")
+		path = stem + "-" + string(state) + ".tar"
 	}
-	return folder.Rename(stem+".partial", stem+".tar")
+	return filepath.Base(path), folder.Rename(stem+".partial", path)
 }
 
 type writerFunc func(p []byte) (int, error)

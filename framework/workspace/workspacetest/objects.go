@@ -176,13 +176,12 @@ func (b *Station) Export(object id.Object) []byte {
 	return archive
 }
 
-// ImportAs imports an archive.
-func (b *Station) ImportAs(object id.Object, archive []byte) (sources.Published, error) {
+// ImportAs restores an archive under an ID that is not in use.
+func (b *Station) ImportAs(object id.Object, archive []byte) (sources.Imported, error) {
 	return b.ImportFrom(b.T.Context(), object, bytes.NewReader(archive))
 }
 
-// ImportFrom imports an archive from a reader.
-func (b *Station) ImportFrom(ctx context.Context, object id.Object, r io.Reader) (sources.Published, error) {
-	done, err := b.Archives.Import(ctx, b.Storage, object, r)
-	return done.Published, err
+// ImportFrom is ImportAs for a reader.
+func (b *Station) ImportFrom(ctx context.Context, object id.Object, r io.Reader) (sources.Imported, error) {
+	return b.Archives.Restore(ctx, b.Storage, sources.Restoration{Object: object}, r)
 }

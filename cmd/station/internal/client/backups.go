@@ -1,7 +1,6 @@
 package client
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup/schedule"
-	"github.com/dbbasic/station/sdk/id"
 )
 
 // This file holds the commands for scheduled backups. The commands for backup files are in backup.go.
@@ -20,7 +18,7 @@ const backupsPath = "/api/backups"
 
 func listBackups(c *call) error {
 	if c.text("output") != cli.Table {
-		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id")
+		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id replaced")
 	}
 	var list apitypes.BackupList
 	if err := c.getJSON(backupsPath, &list); err != nil {
@@ -30,6 +28,9 @@ func listBackups(c *call) error {
 	for _, b := range list.Backups {
 		if b.Foreign {
 			b.State += ", foreign"
+		}
+		if b.Replaced {
+			b.State += ", replaced by a restore"
 		}
 		rows.Add(backupTime(&b), cli.Size(b.Size), b.State, b.BackupID)
 	}
@@ -92,37 +93,11 @@ func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, 
 	}
 }
 
-// restoreScheduled restores a backup from the station's backup destination. The optional argument is an object ID.
-func restoreScheduled(c *call) error {
-	if len(c.args) > 1 {
-		return cli.Usage("--at selects a scheduled backup, so it cannot be combined with FILE (see %s --help)", c.CommandPath())
-	}
-	path, err := c.restoreQuery(backupsPath+"/restore", c.args)
-	if err != nil {
-		return err
-	}
-	b, err := c.selectBackup()
-	if err != nil {
-		return err
-	}
-	path = query(path, "backup_id", b.BackupID)
-	fmt.Fprintf(c.ErrOrStderr(), "Selected the backup of %s (%s).\n", backupTime(b), cli.Size(b.Size))
-	replace, err := c.confirmScheduled(b)
-	if err != nil {
-		return err
-	}
-	if replace {
-		path = query(path, "replace", "true")
-	}
-	c.waitForever() // the station responds only after it has fetched and checked the whole backup
-	return c.followRestore(request{method: http.MethodPost, path: path})
-}
-
-// selectBackup returns the backup selected by --at, which can be "latest", a time or a backup ID.
+// selectBackup returns the backup selected by --backup, which can be "latest", a time or a backup ID.
 func (c *call) selectBackup() (*apitypes.Backup, error) {
-	at, path := c.text("at"), backupsPath
-	if at == "" && c.Flags().Changed("at") {
-		return nil, cli.Usage(`--at is empty; use a time, a backup's ID or "latest"`)
+	at, path := c.text("backup"), backupsPath
+	if at == "" {
+		return nil, cli.Usage(`--backup is empty; use a time, a backup's ID or "latest"`)
 	}
 	t, notTime := parseTime(at, time.Now())
 	if notTime == nil {
@@ -132,18 +107,19 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	if err := c.getJSON(path, &list); err != nil {
 		return nil, err
 	}
-	const hint = `run "station backup ls" to list the backups, and select one with --at ID`
-	if notTime != nil && at != "" && at != "latest" {
+	const hint = `run "station backup ls" to list the backups, and select one with --backup ID`
+	if notTime != nil && at != "latest" {
 		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })
 		if i < 0 {
-			return nil, cli.Usage("--at %q is neither a backup's ID nor a time: %w", at, notTime)
+			return nil, cli.Usage("--backup %q is neither a backup's ID nor a time: %w", at, notTime)
 		}
 		return &list.Backups[i], nil
 	}
 	switch {
 	case list.Latest != nil:
+		list.Backups = slices.DeleteFunc(list.Backups, func(b apitypes.Backup) bool { return b.Replaced })
 		if newest := &list.Backups[0]; newest.State == string(schedule.Incomplete) || newest.State == string(schedule.Degraded) {
-			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --at %s",
+			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --backup %s",
 				backupTime(newest), newest.State, newest.BackupID))
 		}
 		return list.Latest, nil
@@ -151,29 +127,6 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 		return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no good backup from %s or earlier; %s", t.Format(time.RFC3339), hint))
 	}
 	return nil, cli.Exit(cli.NotFound, errors.New("there is no good backup; "+hint))
-}
-
-// confirmScheduled asks the user whether a scheduled backup may replace existing objects. It returns false if nothing would be replaced.
-// The prompt does not list the backup's objects because the backup would have to be fetched once for the list and again for the restore.
-func (c *call) confirmScheduled(b *apitypes.Backup) (replace bool, err error) {
-	var existing apitypes.BackupObjects
-	if err := c.getJSON(backupPath+"/objects", &existing); err != nil {
-		return false, err
-	}
-	if target := cmp.Or(c.text("as"), c.arg(0)); target != "" {
-		if !slices.Contains(existing.Objects, id.Object(target).Script()) {
-			return false, nil
-		}
-		if c.selectsInstances() {
-			return true, c.confirm(fmt.Sprintf(discardWarning+"Replace all of %s that are in the backup of %s?", target, backupTime(b)))
-		}
-		return true, c.confirmReplace([]string{target}, time.Time(b.Timestamp))
-	}
-	if len(existing.Objects) == 0 {
-		return false, nil
-	}
-	return true, c.confirm(fmt.Sprintf(discardWarning+"The station has %s. Replace any that are also in the backup of %s?",
-		cli.Counted(len(existing.Objects), "object", "objects"), backupTime(b)))
 }
 
 // waitForever disables the timeout for the station's response headers.

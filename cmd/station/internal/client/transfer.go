@@ -135,36 +135,33 @@ func (c *call) upload(path string, header http.Header, label string, in io.ReadC
 
 // download fetches path and saves the response in the file that the to argument names, or writes it to standard output if
 // to is "-". If to is empty or a folder, the file is named after the last element of name. download verifies the hash if the
-// station sends one, and checks the media type unless media is empty. It returns the saved file's path, or "-".
-func (c *call) download(path, media, name, to string) (written string, err error) {
+// station sends one.
+func (c *call) download(path, name, to string) error {
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
 		base := filepath.Base(name)
 		if base == "-" || !filepath.IsLocal(name) {
-			return "", cli.Usage("%q cannot be used as a local file name; specify FILE", cli.Visible(name, ""))
+			return cli.Usage("%q cannot be used as a local file name; specify FILE", cli.Visible(name, ""))
 		}
 		to = filepath.Join(to, base)
 	}
 	if to != "-" {
 		if err := mayWrite(to, c.is("force")); err != nil { // fail before downloading
-			return "", err
+			return err
 		}
 	} else if cli.IsTerminal(c.OutOrStdout()) {
-		return "", cli.Usage("refusing to write file contents to a terminal; specify FILE, or redirect the output with > FILE")
+		return cli.Usage("refusing to write file contents to a terminal; specify FILE, or redirect the output with > FILE")
 	}
 	resp, err := c.open(request{path: path})
 	if err != nil {
-		return "", err
+		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // read-only
-	if media != "" && resp.Header.Get("Content-Type") != media {
-		return "", c.noStation("its response has content type %q instead of %s", resp.Header.Get("Content-Type"), media)
-	}
 	got := cli.NewProgress(c.ErrOrStderr(), name, max(resp.ContentLength, 0))
 	defer got.Clear()
 	if to == "-" {
-		return to, c.receive(io.MultiWriter(c.OutOrStdout(), got), resp)
+		return c.receive(io.MultiWriter(c.OutOrStdout(), got), resp)
 	}
-	return to, writeFile(to, c.is("force"), func(w io.Writer) error { return c.receive(io.MultiWriter(w, got), resp) })
+	return writeFile(to, c.is("force"), func(w io.Writer) error { return c.receive(io.MultiWriter(w, got), resp) })
 }
 
 // receive copies a response body to w and verifies its hash.

@@ -182,7 +182,7 @@ function Actions({ id, meta, isModule }) {
       meta &&
       (isModule ? canChange(meta.source_path) : can('write')) &&
       html`<${Menu} label="More">
-      ${!isModule && html`<a class="button" href=${object(id, '/export')} download="${id}.tar">Export with all data</a>`}
+      ${!isModule && html`<a class="button" href=${`/api/backup/${id}`} download="${id}.tar">Download a backup</a>`}
       ${can('deploy') && html`<button class="danger" onClick=${remove}>Delete…</button>`}
     <//>`
     }

@@ -1,0 +1,200 @@
+package backup
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Storage cannot replace an object atomically, so a restore deletes the object and then imports it. To survive a crash between the two
+// steps, the restore stages its exports in storage and records which object it is about to replace.
+const intentKey = "replacing"
+
+const (
+	retryPause    = time.Second // between attempts to finish an interrupted replacement; doubles
+	maxRetryPause = 30 * time.Second
+	cleanupTime   = 30 * time.Second // limits the cleanup after a restore
+)
+
+// intent holds the information needed to import one staged object.
+type intent struct {
+	sources.Restoration
+	Export span
+	Room   int64     // disk space that the import needs, in bytes
+	Time   time.Time // when the replacement started
+}
+
+// importStaged imports one object from the stage. release is as for openStaged.
+func (m *Manager) importStaged(ctx context.Context, in intent, release func(context.Context, span) error) (sources.Imported, error) {
+	export := m.openStaged(ctx, in.Export, release)
+	defer export.Close() //nolint:errcheck // read-only
+	return m.Sources.Archives.Restore(ctx, m.Store, in.Restoration, bufio.NewReaderSize(export, int(min(in.Export.Size, bufferSize))))
+}
+
+// setIntent records the object that is about to be replaced. A nil intent clears the record.
+func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
+	var record json.RawMessage
+	if in != nil {
+		if record, err = json.Marshal(in); err != nil {
+			return err
+		}
+	}
+	return m.Staging.Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+		return map[string]json.RawMessage{intentKey: record}, nil
+	})
+}
+
+// Start starts the background task that finishes replacing an object after a crash or a storage failure. The task ends when ctx is
+// done or stop is called.
+func (m *Manager) Start(ctx context.Context) (stop func()) {
+	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { m.recoverLoop(ctx) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (m *Manager) recoverLoop(ctx context.Context) {
+	for pause := retryPause; ctx.Err() == nil; {
+		m.staging.Lock()
+		err := m.settle(ctx)
+		m.staging.Unlock()
+		if err != nil {
+			if pause == retryPause && ctx.Err() == nil {
+				m.Log.Warn("cleanup after an interrupted restore failed; retrying", "error", err)
+			}
+			timeutil.Sleep(ctx, pause)
+			pause = min(2*pause, maxRetryPause)
+			continue
+		}
+		pause = retryPause
+		select {
+		case <-ctx.Done():
+		case <-m.unsettled:
+		}
+	}
+}
+
+// settle cleans up after an interrupted restore. If the restore deleted an object without importing its replacement, settle imports the
+// replacement. It then discards the stage. It never deletes an existing object, which may have changed since the interruption. The
+// caller holds m.staging.
+func (m *Manager) settle(ctx context.Context) error {
+	if !m.hasStaging() {
+		return nil
+	}
+	err := m.Staging.Load(ctx)
+	if err != nil {
+		return err
+	}
+	var in intent
+	if record := m.Staging.Record(intentKey); record != nil {
+		if err := json.Unmarshal(record, &in); err != nil {
+			m.Log.Error("the record of an interrupted restore is damaged", "error", err, "what_to_do", finishAdvice)
+		}
+	}
+	if in.Object != "" {
+		err := m.deleteChunks(ctx, in.Export.chunkNames()) // frees the disk for the import
+		if err == nil {
+			err = m.finishReplacing(ctx, in)
+		}
+		m.failure.Store(&err)
+		if err != nil {
+			return err
+		}
+	}
+	if len(m.Staging.Records()) > 0 {
+		if err := m.setIntent(ctx, nil); err != nil {
+			return err
+		}
+	}
+	return m.deleteChunks(ctx, nil)
+}
+
+const finishAdvice = `run "station restore" again to restore the remaining objects`
+
+// finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
+func (m *Manager) finishReplacing(ctx context.Context, in intent) error {
+	exists, err := m.Sources.Archives.Exists(ctx, in.Object)
+	if err == nil && !exists {
+		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
+	}
+	if err != nil {
+		return err
+	}
+	in.Replace = false
+	_, err = m.importStaged(ctx, in, nil)
+	if err == nil {
+		m.Log.Warn("finished restoring an object after an interruption", "object", in.Object, "what_to_do", finishAdvice)
+		return nil
+	}
+	if errs.From(err).CodeOf() != "object_exists" {
+		return err
+	}
+	if err := m.checkNotRecreated(ctx, in); err != nil {
+		return err
+	}
+	m.Log.Warn("a restore was interrupted", "object", in.Object, "what_to_do", finishAdvice) // not deleted yet, or already imported
+	return nil
+}
+
+// checkNotRecreated returns errs.Conflict if a save or a deployment has created an empty object in place of the deleted one. Unlike the
+// old and the restored object, such an object has no version from before the restore.
+func (m *Manager) checkNotRecreated(ctx context.Context, in intent) error {
+	recreated := false
+	err := model.EachVersion(ctx, m.Store, in.Object, func(v *storage.Version) bool {
+		recreated = v.Time.After(in.Time)
+		return !recreated
+	})
+	if err != nil || !recreated {
+		return err
+	}
+	return errs.New(errs.Conflict, "object_exists", "A new object has taken its ID. Delete that object with \"station rm %s\".", in.Object)
+}
+
+// hasStaging reports whether this station is responsible for Staging.
+func (m *Manager) hasStaging() bool {
+	return m.Homes == nil || m.Cluster.Home(m.Staging.Object()) == m.Station
+}
+
+// replacing returns the object that the intent record names, or "". It does no I/O.
+func (m *Manager) replacing() id.Object {
+	if !m.hasStaging() {
+		return ""
+	}
+	var in intent
+	_ = json.Unmarshal(m.Staging.Record(intentKey), &in) // usually there is no record, and finishReplacing reports a damaged one
+	return in.Object
+}
+
+// HealthReasons reports an object that a failed or interrupted restore has left without its data. It does no I/O.
+func (m *Manager) HealthReasons(context.Context) []health.Reason {
+	s := m.status()
+	if s.Replacing == "" || s.changing() {
+		return nil
+	}
+	r := health.Reason{
+		Kind:    health.ReasonRestore,
+		Grade:   health.Critical,
+		Object:  s.Replacing,
+		Problem: fmt.Sprintf("The data of %s is missing because a restore stopped while replacing it.", s.Replacing),
+		Advice:  `The station keeps trying to import its temporary copy. You can also run "station restore" again.`,
+	}
+	if err := m.failure.Load(); err != nil && *err != nil {
+		r.Problem += " Last attempt: " + health.Ended(errs.From(*err).Text())
+	}
+	return []health.Reason{r}
+}

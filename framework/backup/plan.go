@@ -1,0 +1,287 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// staged describes one export that has been copied from the backup to the stage.
+type staged struct {
+	span
+	sources.Inspection // zero for a module
+}
+
+// prepare checks the backup, stages the exports that the restore needs, and sets r.plan.
+func (r *restore) prepare(ctx context.Context, from io.Reader) error {
+	if err := r.readBackup(ctx, from); err != nil {
+		return err
+	}
+	r.plan = Restored{Backup: r.backup.Manifest}
+	if err := r.selectItems(); err != nil {
+		return err
+	}
+	if r.restoresDeployments() {
+		if err := r.Deployments.CheckExport(*r.backup.deployments); err != nil {
+			return err
+		}
+	}
+	if err := r.takeOver(); err != nil {
+		return err
+	}
+	deletions, err := r.planDeletions(ctx)
+	if err != nil {
+		return err
+	}
+	for _, item := range r.items {
+		p, err := r.planObject(ctx, item)
+		if err != nil {
+			return err
+		}
+		r.plan.Objects = append(r.plan.Objects, p)
+	}
+	r.plan.Objects = append(r.plan.Objects, deletions...)
+	if i := slices.IndexFunc(r.plan.Objects, isReplaced); i >= 0 && !r.Replace && !r.DryRun {
+		return errs.New(errs.Conflict, "object_exists",
+			"The object %q already exists, so nothing was restored. Confirm that existing objects may be replaced.", r.plan.Objects[i].ID)
+	}
+	r.warnOfMessages(ctx)
+	return r.checkRoom(ctx)
+}
+
+func isReplaced(p RestoredObject) bool { return p.Replaced }
+
+func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
+	boot, err := r.Store.Boot(ctx)
+	if err != nil {
+		return err
+	}
+	r.backup, err = read(from, func(s section, export io.Reader) (err error) {
+		e := staged{span: span{Run: r.stage.run, Offset: r.stage.size}}
+		switch {
+		case ctx.Err() != nil:
+			return errs.Wrap(errs.Unavailable, "backup.Restore", context.Cause(ctx), "The restore was canceled. Nothing was changed.")
+		case r.stage.err != nil:
+			return r.stage.err
+		case s.folder == modulesFolder:
+			err = sources.VerifyArchive(io.TeeReader(export, r.stage))
+		case r.Only.Has(s.id):
+			e.Inspection, err = r.inspect(ctx, s.id, boot.Number, io.TeeReader(export, r.stage))
+		default:
+			return sources.VerifyArchive(export)
+		}
+		for _, m := range e.Modules {
+			r.pinned[m.Use] = m // one copy of each text
+		}
+		e.Size, e.Modules = r.stage.size-e.Offset, nil
+		r.exports[s] = e
+		return err
+	})
+	if err := cmp.Or(r.stage.err, err); err != nil {
+		return err
+	}
+	return r.stage.flush(ctx)
+}
+
+// inspect inspects an export. To save memory, it keeps the script only if the station has instances of it.
+func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, export io.Reader) (sources.Inspection, error) {
+	found, err := r.Sources.Archives.Inspect(object, boot, export)
+	if err != nil || found.Script == nil {
+		return found, err
+	}
+	stored, err := r.Sources.Instances.HasStored(ctx, cmp.Or(r.As, object).Script())
+	if !stored {
+		found.Script = nil
+	}
+	return found, err
+}
+
+// selectItems sets r.items and r.targets, and drops the rest from r.backup.Absent. From then on, r.Only is empty only if the restore is
+// of a whole backup.
+func (r *restore) selectItems() error {
+	r.items = slices.DeleteFunc(slices.Clone(r.backup.Objects), func(item Item) bool { return !r.Only.Has(item.ID) })
+	r.backup.Absent = slices.DeleteFunc(slices.Clone(r.backup.Absent), func(o id.Object) bool { return !r.Only.Has(o) || r.As != "" })
+	r.Only = cmp.Or(r.Only, r.backup.Only)
+	r.targets = map[id.Object]bool{}
+	for _, item := range r.items {
+		r.targets[cmp.Or(r.As, item.ID)] = true
+	}
+	switch {
+	case r.Only != "" && len(r.items)+len(r.backup.Absent) == 0:
+		return r.notInBackup()
+	case r.As == "":
+		return nil
+	case r.Only == "" || len(r.items) != 1:
+		return errCopyOfMany
+	case r.As.IsInstance() != r.items[0].ID.IsInstance():
+		return errs.New(errs.Invalid, "bad_parameter", "An instance can be restored only as an instance, and only from one.")
+	case r.As != r.items[0].ID && !r.As.IsInstance():
+		return r.Sources.Archives.CheckCopy(r.items[0].ID, r.As)
+	}
+	return nil
+}
+
+func (r *restore) notInBackup() error {
+	for _, f := range r.backup.Failed {
+		if r.Only.Has(id.Object(f.Name)) {
+			return errs.New(errs.NotFound, "",
+				"The backup does not contain %q because the station could not read it: %s", f.Name, f.Error)
+		}
+	}
+	return errs.New(errs.NotFound, "", "The backup does not contain the object %q.", r.Only)
+}
+
+// takeOver moves the unfinished object to the front. There is only one intent record, so the restore must include that object.
+func (r *restore) takeOver() error {
+	if r.unfinished == "" {
+		return nil
+	}
+	i := slices.IndexFunc(r.items, func(item Item) bool { return cmp.Or(r.As, item.ID) == r.unfinished })
+	if i < 0 {
+		return errs.New(errs.Conflict, "import_in_progress",
+			"The restore of %q is unfinished. Restore that object first, or run \"station health\" for the cause.", r.unfinished)
+	}
+	r.items = slices.Concat(r.items[i:i+1], r.items[:i], r.items[i+1:])
+	return nil
+}
+
+// planDeletions returns the objects that the backup records as absent but that exist, instances first. It includes the instances that
+// cannot outlive those objects, so that they are saved too. It adds them all to r.targets.
+func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject, err error) {
+	found := map[id.Object]bool{}
+	for todo := r.backup.Absent; len(todo) > 0; todo = todo[1:] {
+		object := todo[0]
+		exists, err := r.Sources.Archives.Exists(ctx, object)
+		if err != nil {
+			return nil, err
+		}
+		if !exists || found[object] || r.targets[object] {
+			continue
+		}
+		found[object] = true
+		for _, prefix := range r.dependents(object) {
+			for name, err := range r.Sources.Archives.Instances(ctx, prefix) {
+				if err != nil {
+					return nil, err
+				}
+				todo = append(todo, name)
+			}
+		}
+	}
+	maps.Copy(r.targets, found)
+	for _, instances := range []bool{true, false} {
+		for _, object := range slices.Sorted(maps.Keys(found)) {
+			if object.IsInstance() == instances {
+				deletions = append(deletions, RestoredObject{ID: object, Replaced: true, Deleted: true})
+			}
+		}
+	}
+	return deletions, nil
+}
+
+// dependents returns the prefixes of a script's instances, or of a tenant's mounted instances.
+func (r *restore) dependents(object id.Object) (prefixes []string) {
+	if !object.IsInstance() {
+		return []string{instance.Prefix(object)}
+	}
+	if p, _ := r.Sources.Instances.Policy(object.Script()); p != nil { // a script that does not load deletes no mounted instances
+		for _, script := range p.Mounts {
+			prefixes = append(prefixes, instance.Prefix(script)+object.Name()+instance.Separator)
+		}
+	}
+	return prefixes
+}
+
+func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, err error) {
+	p = RestoredObject{ID: cmp.Or(r.As, item.ID), Removed: item.Removed}
+	p.Replaced, err = r.Sources.Archives.Exists(ctx, p.ID)
+	if err != nil {
+		return p, err
+	}
+	if p.ID.IsInstance() {
+		return p, r.checkScript(ctx, &p)
+	}
+	if r.Sources.CheckInService(p.ID) == nil { // a script that never loaded has no stored data
+		p.Replaced = true
+	}
+	p.Withheld, err = r.withheld(ctx, item, p.ID)
+	if err != nil {
+		return p, err
+	}
+	p.Notes, err = r.checkKeptInstances(ctx, item, p.ID)
+	return p, err
+}
+
+// checkScript refuses to create a selected instance that no script would serve. A script that is out of service may come back.
+func (r *restore) checkScript(ctx context.Context, p *RestoredObject) error {
+	script := p.ID.Script()
+	if r.Only == "" || p.Replaced || r.targets[script] || r.Sources.CheckInService(p.ID) == nil {
+		return nil
+	}
+	exists, err := r.Sources.Archives.Exists(ctx, script)
+	if err != nil || exists && r.Sources.CheckInService(script) != nil {
+		return err
+	}
+	return errs.New(errs.NotFound, "", "There is no script %q that sets `object.instances`. Deploy or restore it first.", script)
+}
+
+// checkKeptInstances checks a restored script against those of its instances that the restore does not replace.
+func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.Object) ([]sources.Note, error) {
+	script := r.exports[section{objectsFolder, item.ID}].Script
+	if script == nil || item.Removed {
+		return nil, nil
+	}
+	for name, err := range r.Sources.Archives.Instances(ctx, instance.Prefix(target)) {
+		if err != nil {
+			return nil, err
+		}
+		if !r.targets[name] {
+			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "", r.Force)
+		}
+	}
+	return nil, nil
+}
+
+// withheld returns the restored object's host names if it must not serve them because they belong to another object. Otherwise, it
+// returns nil.
+func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
+	names := r.exports[section{objectsFolder, item.ID}].Hosts
+	if target != item.ID && r.Sources.Sites.MayHaveHosts(item.ID) {
+		return names, nil
+	}
+	for _, name := range names {
+		owner, err := r.Sources.Sites.Site(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if owner != "" && !r.targets[owner] {
+			return names, nil
+		}
+	}
+	return nil, nil
+}
+
+// warnOfMessages adds a warning if the restore cannot promise that each message is applied exactly once.
+func (r *restore) warnOfMessages(ctx context.Context) {
+	if r.Only == "" && len(r.backup.Failed) == 0 && !slices.ContainsFunc(r.plan.Objects, isReplaced) {
+		return
+	}
+	for i, p := range r.plan.Objects {
+		uses := !p.Deleted && r.exports[section{objectsFolder, r.items[i].ID}].Messages
+		if !uses && (p.Replaced || p.ID.IsInstance()) {
+			uses, _ = r.Sources.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
+		}
+		if uses {
+			r.plan.Warnings = append(r.plan.Warnings, "This restore includes objects that use messages, such as "+string(p.ID)+
+				". Messages can be lost or repeated, except when a whole, consistent backup is restored into an empty station.")
+			return
+		}
+	}
+}

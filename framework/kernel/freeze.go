@@ -1,0 +1,70 @@
+package kernel
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// freezes holds the objects that restores are about to replace.
+type freezes struct {
+	running atomic.Int32 // lets commits skip the lookup
+	sets    sync.Map     // the keys are a *sync.Map for each call of Freeze, whose keys are the objects
+}
+
+// Freeze makes objects refuse changes by calls and operators, and makes their jobs and messages wait, until ctx is done or Thaw is called.
+// The objects need not exist. When Freeze returns nil, all earlier changes to them are durable.
+func (d *Dispatcher) Freeze(ctx context.Context, names []id.Object) error {
+	set := new(sync.Map)
+	for _, name := range names {
+		set.Store(name, nil)
+	}
+	d.freezes.sets.Store(set, nil)
+	d.freezes.running.Add(1)
+	context.AfterFunc(ctx, func() {
+		d.freezes.running.Add(-1)
+		d.freezes.sets.Delete(set)
+	})
+	d.mu.RLock()
+	warm := slices.Collect(maps.Keys(d.objects))
+	d.mu.RUnlock()
+	for _, name := range warm {
+		if _, frozen := set.Load(name); !frozen {
+			continue
+		}
+		wait := func(ctx context.Context, o *object) (*pending, error) { return nil, o.awaitDrained(ctx) }
+		if err := d.onMailbox(ctx, name, task{rank: rankInternal, exclusive: true, memoryOnly: true, work: wait}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Thaw ends all freezes of an object, which has been replaced.
+func (d *Dispatcher) Thaw(name id.Object) {
+	for set := range d.freezes.sets.Range {
+		set.(*sync.Map).Delete(name)
+	}
+}
+
+// checkNotFrozen returns errs.Unavailable (model.Restoring) if the object is frozen.
+func (o *object) checkNotFrozen() error {
+	if o.d.freezes.running.Load() == 0 {
+		return nil
+	}
+	for set := range o.d.freezes.sets.Range {
+		if _, frozen := set.(*sync.Map).Load(o.id); frozen {
+			e := errs.New(errs.Unavailable, model.Restoring, "The object %q is being restored. Nothing was changed. Try again later.", o.id)
+			e.RetryAfter = 5 * time.Second
+			return e
+		}
+	}
+	return nil
+}
