@@ -42,3 +42,6 @@ jobs:
           persist-credentials: false
       - run: docker build --tag station .
       - run: docker run --rm station station version
+      - run: >-
+          docker run --rm --env RESTIC_PASSWORD=test --env RESTIC_REPOSITORY=/tmp/repository station
+          sh -ec 'restic init; restic backup /etc/ssl/certs/ca-certificates.crt; ls "$RESTIC_CACHE_DIR"'

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -17,6 +18,11 @@ import (
 func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*apitypes.BackupList, error) {
 	at, err := timeParam(p, "at")
 	if err != nil {
+		return nil, err
+	}
+	object, selects := p["object"]
+	only := instance.Selector(object)
+	if err := only.Check(); selects && err != nil {
 		return nil, err
 	}
 	backups, err := x.BackupSchedule.List(ctx)
@@ -35,6 +41,13 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 		slices.SortStableFunc(all, func(a, b schedule.Backup) int { return b.Time.Compare(a.Time) })
 	}
 	list := &apitypes.BackupList{Backups: convertAll(all, toBackup)}
+	if selects {
+		found, err := x.BackupSchedule.Find(x.r.Context(), backups, only)
+		if err != nil {
+			return nil, err
+		}
+		backups = slices.DeleteFunc(backups, func(b schedule.Backup) bool { return b.ID != found[only] })
+	}
 	if latest := schedule.Latest(backups, time.Now()); latest != nil {
 		list.Latest = new(toBackup(latest))
 	}

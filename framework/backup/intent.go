@@ -55,13 +55,14 @@ func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
 	})
 }
 
-// Start starts the background task that finishes replacing an object after a crash or a storage failure. The task ends when ctx is
-// done or stop is called.
+// Start starts the background task that finishes replacing an object after a crash or a storage failure, and the one that finds
+// backups for health. The tasks end when ctx is done or stop is called.
 func (m *Manager) Start(ctx context.Context) (stop func()) {
 	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() { m.recoverLoop(ctx) })
+	running.Go(func() { m.searchLoop(ctx) })
 	return func() {
 		cancel()
 		running.Wait()

@@ -41,6 +41,9 @@ func (in *importer) commit() error {
 	o := in.before
 	if o == nil {
 		o = &object{id: in.name}
+	} else {
+		s.flusher.mu.Lock() // for wipe
+		defer s.flusher.mu.Unlock()
 	}
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -49,6 +52,11 @@ func (in *importer) commit() error {
 	s.uploads.preparing.Lock() // stops an upload from creating a folder at a rename target
 	defer s.uploads.preparing.Unlock()
 	s.indexes.forget(o)
+	if o.snapshot().exists() { // in a cluster, an instance is replaced without being deleted first
+		if err := s.wipe(o, nil, nil); err != nil {
+			return err
+		}
+	}
 	if err := in.clear(); err != nil {
 		return err
 	}

@@ -6,7 +6,7 @@ import "github.com/dbbasic/station/sdk/id"
 type BackupList struct {
 	OK
 	Backups []Backup `json:"backups"`
-	Latest  *Backup  `json:"latest,omitzero"` // the newest good backup in the list
+	Latest  *Backup  `json:"latest,omitzero"` // the newest good backup in the list that has the requested object, if any
 }
 
 // Backup is a backup that the station keeps.

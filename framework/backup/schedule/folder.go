@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,26 +72,30 @@ func (f *localFolder) list(context.Context) (backups []Backup, err error) {
 	return backups, nil
 }
 
+func (f *localFolder) room(ctx context.Context) (int64, error) {
+	if err := folder.Make(f.path); err != nil {
+		return 0, err
+	}
+	if err := f.remove(ctx, nil); err != nil { // partial files might be what fills the disk
+		return 0, err
+	}
+	return f.usable(ctx)
+}
+
 func (f *localFolder) save(ctx context.Context, series string, write source) error {
 	time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second))) // the time in the name orders the backups
 	_, err := f.create(ctx, series, write)
 	return err
 }
 
-// create writes a backup, and returns its file name.
+// create writes a backup, and returns its file name. Call room first.
 func (f *localFolder) create(ctx context.Context, series string, write source) (string, error) {
-	if err := folder.Make(f.path); err != nil {
-		return "", err
-	}
-	if err := f.remove(ctx, nil); err != nil { // partial files might be what fills the disk
-		return "", err
-	}
 	stem := filepath.Join(f.path, "station-"+time.Now().UTC().Format(timeInName)+"-"+series)
 	var state State
 	err := folder.WriteFile(stem+".partial", 0o600, func(file io.Writer) (err error) {
 		w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
-			if err := f.checkSpace(ctx, len(p)); err != nil {
-				return 0, err
+			if room, err := f.usable(ctx); err != nil || room < int64(len(p)) {
+				return 0, cmp.Or(err, errNoRoom)
 			}
 			return file.Write(p)
 		}), writeSize)
@@ -113,18 +118,10 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// checkSpace returns an error if writing n more bytes would leave too little free disk space.
-func (f *localFolder) checkSpace(ctx context.Context, n int) error {
+// usable returns the free disk space beyond the reserve, in bytes.
+func (f *localFolder) usable(ctx context.Context) (int64, error) {
 	disk, err := f.measure(ctx, f.path)
-	if err != nil {
-		return err
-	}
-	reserve := min(f.minFree, disk.Total/10)
-	if disk.Free < reserve+uint64(n) {
-		return fmt.Errorf("it was skipped because it would leave less than %d MiB of free disk space. "+
-			"Free up space, choose another destination, or lower min_free in the backup block", (reserve+1<<20-1)>>20)
-	}
-	return nil
+	return int64(disk.Free) - int64(min(f.minFree, disk.Total/10)), err
 }
 
 func (f *localFolder) open(_ context.Context, id string) (io.ReadCloser, error) {

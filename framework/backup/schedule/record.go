@@ -31,6 +31,8 @@ type record struct {
 	Verified time.Time `json:"verified,omitzero"` // zero unless the last verification succeeded
 	Failed   bool      `json:"failed,omitzero"`   // the last verification failed
 	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
+
+	Displaced time.Time `json:"displaced,omitzero"` // the time of the newest backup that was deleted to make room; see isShort
 }
 
 // annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last.

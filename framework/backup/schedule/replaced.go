@@ -55,11 +55,17 @@ func (r *replaced) open(ctx context.Context, _ id.Station, name string) (io.Read
 // SaveReplaced stores the backup that write creates in the data folder, and returns its ID. If write fails, nothing is stored. Calls must
 // not overlap.
 func (s *Scheduler) SaveReplaced(ctx context.Context, write func(io.Writer) (backup.Manifest, error)) (string, error) {
-	name, err := s.replaced.folder.create(ctx, newSeries(), func(w io.Writer) (int64, State, error) {
-		manifest, err := write(w)
-		return manifest.Size, stateOf(&manifest), err
-	})
-	if err != nil {
+	var name string
+	_, err := s.replaced.folder.room(ctx)
+	if err == nil {
+		name, err = s.replaced.folder.create(ctx, newSeries(), func(w io.Writer) (int64, State, error) {
+			manifest, err := write(w)
+			return manifest.Size, stateOf(&manifest), err
+		})
+	}
+	if errors.Is(err, errNoRoom) {
+		return "", errs.New(errs.Unavailable, "", "The disk of %s is too full.", s.Replaced)
+	} else if err != nil {
 		return "", errs.Wrap(errs.Unavailable, "schedule.SaveReplaced", err, "%s", describe(err))
 	}
 	return ReplacedFolder + "/" + name, nil

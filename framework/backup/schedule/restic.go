@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,6 +89,8 @@ func (r *restic) list(ctx context.Context) (backups []Backup, err error) {
 	}
 	return backups, err
 }
+
+func (*restic) room(context.Context) (int64, error) { return math.MaxInt64, nil } // restic cannot tell
 
 func (r *restic) save(ctx context.Context, series string, write source) error {
 	_, exists, err := r.snapshots(ctx)

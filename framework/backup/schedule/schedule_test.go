@@ -73,6 +73,7 @@ func writes(m backup.Manifest, err error) func(context.Context, io.Writer) (back
 		if _, err := w.Write(make([]byte, 1<<20)); err != nil {
 			return m, err
 		}
+		m.Size = 1 << 20
 		return m, err
 	}
 }
@@ -140,10 +141,23 @@ func TestKeepsSevenDailyBackups(t *testing.T) {
 	f.wantProblem("")
 }
 
+// parseBackups returns a backup for each word, which is an age in days and a letter for the state.
+func parseBackups(t *testing.T, words string, now time.Time) (backups []Backup) {
+	for word := range strings.FieldsSeq(words) {
+		var age time.Duration
+		var letter rune
+		_, err := fmt.Sscanf(word, "%d%c", &age, &letter)
+		must(t, err)
+		state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged, 'l': Degraded}[letter]
+		backups = append(backups, Backup{ID: word, Time: now.Add(-age * day), State: state})
+	}
+	return backups
+}
+
 func TestRetention(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
-		backups string // newest first, as AGE_IN_DAYS and the first letter of the state
+		backups string // newest first
 		want    string
 	}{
 		"after an outage":           {"0g 30g 31g 32g", "32g"},
@@ -153,15 +167,7 @@ func TestRetention(t *testing.T) {
 		"the loss was accepted":     {"0g 1l 2l 3l 4g", "3l 4g"},
 		"a good one is newer":       {"0g 1i", "1i"},
 	} {
-		var backups []Backup
-		for word := range strings.FieldsSeq(c.backups) {
-			var age time.Duration
-			var letter rune
-			_, err := fmt.Sscanf(word, "%d%c", &age, &letter)
-			must(t, err)
-			state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged, 'l': Degraded}[letter]
-			backups = append(backups, Backup{ID: word, Time: now.Add(-age * day), State: state})
-		}
+		backups := parseBackups(t, c.backups, now)
 		if got := strings.Join(Settings{Every: day, Keep: 3 * day}.expired(backups, now), " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -237,7 +243,7 @@ func TestBackupLeavesSpaceFree(t *testing.T) {
 	f.free = 10<<20 + 1000
 	f.step(t.Context(), time.Now())
 	f.wantFiles(0)
-	f.wantProblem("less than 10 MiB of free disk space") // a tenth of the disk
+	f.wantProblem("too little free disk space") // the reserve is a tenth of the disk
 
 	f.dest.(*localFolder).minFree = 1 << 20
 	f.step(t.Context(), time.Now().Add(day))

@@ -4,6 +4,8 @@ package backups_test
 
 import (
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -48,4 +50,60 @@ func TestClusterBackups(t *testing.T) {
 	}
 	retry("station backup restore --at latest counter --as copy --yes", "Restored 1 object")
 	retry("station ls", "\ncopy")
+}
+
+// TestClusterLossAdvice checks that health names a backup that is in another station's folder.
+func TestClusterLossAdvice(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO=./backups", "STATION_BACKUP_MIN_FREE=1MiB")
+	third := c.Members[2]
+	c.CreateCounterAt(t, third, "counter")
+	runUntil(t, third, "station run counter POST && station backup run", "Saved the backup")
+	if err := third.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.RemoveAll(filepath.Join(third.Dir, "data", "state", "counter")); err != nil {
+		t.Fatal(err)
+	}
+	c.Start(t, third)
+	runUntil(t, third, "station state ls counter; station health || true", `"station restore counter --backup station-`)
+}
+
+// runUntil repeats commands at a member until they succeed and print want.
+func runUntil(t *testing.T, m *stationtest.Member, commands, want string) {
+	t.Helper()
+	stationtest.Until(t, commands+" prints "+want, func() bool {
+		out, err := stationtest.RunCommands(t, &stationtest.Station{Process: m.Process, T: t}, m.Dir, commands)
+		return err == nil && strings.Contains(out, want)
+	})
+}
+
+// TestClusterRestoreLeavesNoCopy checks that a restore puts nothing into data/damaged, at the home or at a replica.
+func TestClusterRestoreLeavesNoCopy(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 3)
+	first := c.Members[0]
+	c.SaveSource(t, first, "cart", `object.instances = { max = 10, create = "open" } function open() end`)
+	c.CreateCounterAt(t, first, "shop")
+	awaitReplicas := func(want bool) {
+		t.Helper()
+		for _, m := range c.Members {
+			for _, object := range []string{"shop", "cart:a"} {
+				stationtest.Until(t, "the replica of "+object+" on "+m.ID+" is up to date", func() bool {
+					state, _ := os.ReadFile(filepath.Join(m.Dir, "data", "state", object, "state.tsv")) // may not exist
+					return strings.Contains(string(state), "MARKER") == want
+				})
+			}
+		}
+	}
+	runUntil(t, first, "station create cart:a; station backup create backup.tar --force", "")
+	runUntil(t, first, "station state set shop note MARKER --text && station state set cart:a note MARKER --text", "")
+	awaitReplicas(true)
+	runUntil(t, first, "station backup restore backup.tar --yes", "Restored 3")
+	awaitReplicas(false)
+	for _, m := range c.Members {
+		if found, _ := filepath.Glob(filepath.Join(m.Dir, "data", "damaged", "*")); len(found) > 0 {
+			t.Errorf("%s has kept %v", m.ID, found)
+		}
+	}
 }

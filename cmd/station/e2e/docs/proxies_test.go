@@ -180,3 +180,13 @@ func TestDeployHealthCheck(t *testing.T) {
 	}
 	s.Shutdown()
 }
+
+// TestDeployImageHasRestic checks that the Dockerfile installs a fixed version of restic, and puts its cache on the volume.
+func TestDeployImageHasRestic(t *testing.T) {
+	dockerfile := readFile(t, filepath.Join(stationtest.Root, "Dockerfile"))
+	for _, line := range []string{`COPY --from=restic/restic:\d+\.\d+\.\d+ \S+ /usr/local/bin/restic`, `ENV RESTIC_CACHE_DIR=/site/\S+`} {
+		if !regexp.MustCompile("(?m)^" + line + "$").MatchString(dockerfile) {
+			t.Errorf("the Dockerfile has no line that matches %s", line)
+		}
+	}
+}

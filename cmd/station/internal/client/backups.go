@@ -93,7 +93,8 @@ func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, 
 	}
 }
 
-// selectBackup returns the backup selected by --backup, which can be "latest", a time or a backup ID.
+// selectBackup returns the backup selected by --backup, which can be "latest", a time or a backup ID. Unless it is an ID, backups that
+// lack the object in the first argument are skipped.
 func (c *call) selectBackup() (*apitypes.Backup, error) {
 	at, path := c.text("backup"), backupsPath
 	if at == "" {
@@ -103,12 +104,18 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	if notTime == nil {
 		path = query(path, "at", t.UTC().Format(time.RFC3339Nano))
 	}
+	object, byID := c.arg(0), notTime != nil && at != "latest"
+	wanted := "good backup"
+	if object != "" && !byID {
+		path, wanted = query(path, "object", object), "good backup with "+object
+		c.waitForever() // the station may have to download several backups
+	}
 	var list apitypes.BackupList
 	if err := c.getJSON(path, &list); err != nil {
 		return nil, err
 	}
 	const hint = `run "station backup ls" to list the backups, and select one with --backup ID`
-	if notTime != nil && at != "latest" {
+	if byID {
 		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })
 		if i < 0 {
 			return nil, cli.Usage("--backup %q is neither a backup's ID nor a time: %w", at, notTime)
@@ -122,11 +129,15 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --backup %s",
 				backupTime(newest), newest.State, newest.BackupID))
 		}
+		newestGood := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.State == string(schedule.Good) })
+		if list.Backups[newestGood].BackupID != list.Latest.BackupID {
+			c.warn(fmt.Sprintf("the good backups after %s lack %s, so they were skipped", backupTime(list.Latest), object))
+		}
 		return list.Latest, nil
 	case notTime == nil:
-		return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no good backup from %s or earlier; %s", t.Format(time.RFC3339), hint))
+		return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no %s from %s or earlier; %s", wanted, t.Format(time.RFC3339), hint))
 	}
-	return nil, cli.Exit(cli.NotFound, errors.New("there is no good backup; "+hint))
+	return nil, cli.Exit(cli.NotFound, fmt.Errorf("there is no %s; %s", wanted, hint))
 }
 
 // waitForever disables the timeout for the station's response headers.

@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -108,6 +109,8 @@ func (c *call) restoreQuery() (path string, once bool, err error) {
 	case c.Flags().Changed("from"):
 		info, err := os.Stat(c.text("from"))
 		return path, c.text("from") == "-" || err == nil && !info.Mode().IsRegular(), nil
+	case schedule.IsReplaced(c.text("backup")): // works even while the destination cannot be listed
+		return query(path, "backup_id", c.text("backup")), false, nil
 	}
 	b, err := c.selectBackup()
 	if err != nil {

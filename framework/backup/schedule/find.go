@@ -1,0 +1,65 @@
+package schedule
+
+import (
+	"context"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Locate calls List and Find at the station in charge of backups. It returns nothing if there is no such station.
+func (s *Scheduler) Locate(ctx context.Context, wanted []instance.Selector) (map[instance.Selector]string, error) {
+	if station := s.Status(ctx).Station; station != "" {
+		return s.locateAt(ctx, station, wanted)
+	}
+	return nil, nil
+}
+
+func (s *Scheduler) locateHere(ctx context.Context, _ id.Station, wanted []instance.Selector) (map[instance.Selector]string, error) {
+	backups, err := s.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return s.Find(ctx, backups, wanted...)
+}
+
+// Find returns the ID of the newest good backup for each selector that selects an object in one. The backups must be sorted newest first.
+// With restic, Find reads whole backups, each at most once. It returns errs.Unavailable if it cannot read one that might be a result.
+func (s *Scheduler) Find(ctx context.Context, backups []Backup, wanted ...instance.Selector) (map[instance.Selector]string, error) {
+	found := map[instance.Selector]string{}
+	for _, b := range backups {
+		if len(found) == len(wanted) || b.State != Good || b.isFromFuture(time.Now()) {
+			continue
+		}
+		manifest, err := s.readManifest(ctx, &b)
+		if err != nil {
+			return nil, errs.New(errs.Unavailable, CodeFailed,
+				`Cannot tell which objects the backup %s has: %s Run "station backup ls", and select a backup by ID.`, b.ID, describe(err))
+		}
+		for _, only := range wanted {
+			if found[only] == "" && slices.ContainsFunc(manifest.Objects, func(item backup.Item) bool { return only.Has(item.ID) }) {
+				found[only] = b.ID
+			}
+		}
+	}
+	return found, nil
+}
+
+func (s *Scheduler) readManifest(ctx context.Context, b *Backup) (backup.Manifest, error) {
+	ctx, cancel := withDeadline(ctx, taskTimeout)
+	defer cancel()
+	r, err := s.dest.open(ctx, b.ID)
+	if err != nil {
+		return backup.Manifest{}, err
+	}
+	defer r.Close() //nolint:errcheck // read-only
+	if file, ok := r.(*os.File); ok {
+		return backup.PeekManifest(file, b.Size)
+	}
+	return backup.ReadManifest(r)
+}
