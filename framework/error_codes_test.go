@@ -65,7 +65,7 @@ var publicCodes = map[string]map[string]string{
 		"checks_failed":         "A test of the release, or the dry run of a migration, failed. Nothing was changed.",
 		"deployment_conflict":   "The release would overwrite a file that was changed on the station. Pull the change, or force it.",
 		"deployment_unfinished": "A deployment is still being applied. The station finishes it as soon as storage allows.",
-		"nothing_to_undo":       "There is no deployment to undo, or its earlier versions or static files are no longer stored.",
+		"nothing_to_roll_back":  "There is no deployment to roll back, or its earlier versions or static files are no longer stored.",
 		"plan_changed":          "The station's sources or the release have changed since the plan was made. Nothing was deployed.",
 
 		"past_migration": "The script would run on data converted by a migration that it does not list. Force the change to do so anyway.",
@@ -90,8 +90,8 @@ var publicCodes = map[string]map[string]string{
 	},
 	"archives": {
 		"before_history":     "The object's history does not cover that time, is off, or may be damaged. Restore a backup instead.",
-		"revert_conflict":    "An undo or a restore has conflicts, so nothing was changed. Its preview lists them and the alternatives.",
-		"preview_outdated":   "The object has changed too much since the preview of an undo or a restore. Preview again.",
+		"revert_conflict":    "An undo has conflicts, so nothing was changed. Its preview lists them and the alternatives.",
+		"preview_outdated":   "The object has changed too much since the preview of an undo. Preview again.",
 		"bad_archive":        "The archive is incomplete or contains data that is not valid for an object.",
 		"bad_backup":         "The file is not a backup, or it was truncated or altered. Nothing was restored.",
 		"incomplete_backup":  "The station could not read some data, so the backup lacks it. The message names the objects.",
@@ -136,7 +136,7 @@ var publicCodes = map[string]map[string]string{
 		"file_too_large":    "An uploaded file exceeds `limits.file_size`.",
 		"files_limit":       "The object's files, or the files written by one call, would exceed `limits.total_file_size`.",
 		"image_too_large":   "The image has too many pixels or needs too much memory, or the result of `image.resize` is too large.",
-		"revert_limit":      "An undo or a restore is too large for one transaction. Use a prefix to revert fewer keys at a time.",
+		"revert_limit":      "An undo is too large for one transaction. Use a prefix to revert fewer keys at a time.",
 		"key_limit":         "A state key is too long.",
 		"listener_limit":    "The station or the visitor's address has too many listeners for live updates. Try again later.",
 		"log_entry_limit":   "A log entry is too large. Log fewer or smaller fields.",

@@ -79,7 +79,7 @@ func TestRemoteFlag(t *testing.T) {
 		{name: "changed link in CI", link: other.URL, envURL: mine.URL, flag: "--remote"},
 	}
 	covered := map[string]bool{"login": true, "logout": true, "open": true, "mcp": true} // by remote.txtar and TestSelectsStation
-	linkedByDefault := map[string]bool{"deploy": true, "pull": true, "deployments": true}
+	linkedByDefault := map[string]bool{"deploy": true, "pull": true, "deployments": true, "rollback": true}
 	for _, cmd := range visibleCommands(rootCommand()) {
 		args := sampleArgs(cmd)
 		if cmd.Flag("remote") == nil {
@@ -138,8 +138,6 @@ func sampleArgs(cmd *cobra.Command) []string {
 	switch cmd.CommandPath() {
 	case "station undo":
 		args = append(args, "--version=1")
-	case "station restore":
-		args = append(args, "--at=1h")
 	case "station jobs resume", "station accept-loss", "station cluster conflicts apply", "station cluster conflicts discard":
 		args = append(args, "--all")
 	case "station backup create": // its FILE exists

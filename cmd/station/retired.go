@@ -10,6 +10,7 @@ import (
 
 // retired maps the commands and flags of version 0.1.0 that no longer exist to their replacements.
 var retired = map[string]string{
+	"deploy --undo":  `"station rollback"`,
 	"export":         `"station backup create ID --to FILE"`,
 	"import":         `"station restore --from FILE [--as ID]"`,
 	"backup run":     `"station backup create"`,

@@ -47,17 +47,18 @@ func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
 		static[object] = deploys.StaticChange(c)
 	}
 	return deploys.Request{
-		Project: sent.Project,
-		Static:  static,
-		Files:   sent.Files,
-		Pulled:  pulled,
-		Undo:    sent.Undo,
-		Prune:   sent.Prune,
-		Force:   sent.Force,
-		Author:  author,
-		Message: sent.Message,
-		Commit:  sent.Commit,
-		PlanID:  sent.PlanID,
+		Project:  sent.Project,
+		Static:   static,
+		Files:    sent.Files,
+		Pulled:   pulled,
+		Rollback: sent.Rollback,
+		Target:   sent.DeploymentID,
+		Prune:    sent.Prune,
+		Force:    sent.Force,
+		Author:   author,
+		Message:  sent.Message,
+		Commit:   sent.Commit,
+		PlanID:   sent.PlanID,
 	}, checkKnownFields(c.Body, &apitypes.DeployRequest{})
 }
 
@@ -75,7 +76,7 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 		PlanID:       p.ID,
 		Ready:        p.Ready(),
 		Changed:      p.Changed(),
-		Undoes:       p.Undoes,
+		RollsBack:    p.RollsBack,
 		Changes:      convertAll(p.Items, toPlannedChange),
 		Conflicts:    convertAll(p.Conflicts, toDeployConflict),
 		Problems:     convertAll(p.Problems, toDeployProblem),
@@ -107,8 +108,8 @@ func (x deploymentHandler) createDeployment(ctx context.Context, _ id.Object, _ 
 	}
 	x.entry.Target = strconv.FormatUint(d.Number, 10)
 	x.entry.Detail = fmt.Sprintf("changes: %d", len(d.Changes))
-	if d.Undoes > 0 {
-		x.entry.Detail += fmt.Sprintf(", undoes deployment %d", d.Undoes)
+	if d.RollsBack > 0 {
+		x.entry.Detail += fmt.Sprintf(", rolls back deployment %d", d.RollsBack)
 	}
 	if r.Force {
 		x.entry.Detail += ", forced"
@@ -202,8 +203,8 @@ func toDeployment(d *deploys.Deployment) apitypes.Deployment {
 		Author:       d.Author,
 		Message:      d.Message,
 		Commit:       d.Commit,
-		Undoes:       d.Undoes,
-		UndoneBy:     d.UndoneBy,
+		RollsBack:    d.RollsBack,
+		RolledBackBy: d.RolledBackBy,
 		Project:      d.Project,
 		Static:       toStaticChanges(d.Static),
 		Unfinished:   d.Unfinished,

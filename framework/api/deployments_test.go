@@ -29,7 +29,8 @@ func TestDeploymentRequests(t *testing.T) {
 	s.do("POST", path, gzipped(strings.Repeat(" ", maxBody+1)), compressed).wantError(t, 413, "too_large")
 	s.do("POST", path, `{"files": {"a.lua": "-- 3"}, "planid": "x"}`).wantError(t, 400, "bad_json")
 	s.do("POST", path, `{"files": {"../a.lua": "-- 3"}}`).wantError(t, 400, "bad_release")
-	s.do("POST", path, `{"undo": true, "prune": true}`).wantError(t, 400, "bad_release")
+	s.do("POST", path, `{"rollback": true, "prune": true}`).wantError(t, 400, "bad_release")
+	s.do("POST", path, `{"deployment_id": 1}`).wantError(t, 400, "bad_release")
 	s.do("POST", path, `{"files": {"a.lua": "-- 3"}}`, bearer(s.newToken("a", "deploy", "a"))).wantError(t, 403, "out_of_scope")
 	s.do("GET", path+"/3", "").wantError(t, 404, "no_such_deployment")
 

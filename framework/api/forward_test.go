@@ -143,7 +143,7 @@ func TestForward(t *testing.T) {
 	a.do("GET", "/api/objects/there/files/app/index.html", "").want(t, 200, "page")
 	a.do("PUT", "/api/objects/there/state?key=k", "1", "X-Request-Id: edit").wantFrom(t, "b", "a")
 
-	required := strings.NewReplacer("/diff", "/diff?from=1", "/undo", "/undo?request_id=edit", "/restore", "/restore?at=1600000000")
+	required := strings.NewReplacer("/diff", "/diff?from=1", "/undo", "/undo?request_id=edit", "/restore", "/undo?to=1600000000")
 	for _, op := range operations {
 		method, path, _ := strings.Cut(op.pattern, " ")
 		rest, onObject := strings.CutPrefix(path, objectPath)

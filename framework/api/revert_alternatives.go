@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/revert"
 )
 
-// selectionParams are the parameters that determine what an undo or a restore does.
-var selectionParams = strings.Fields("request_id version at prefix field since until with_code skip_conflicts force")
+// selectionParams are the parameters that determine what an undo does.
+var selectionParams = strings.Fields("request_id version to prefix field since until with_code skip_conflicts force")
 
 // maxSuggested limits the jobs, requests and prefixes that alternatives name.
 const maxSuggested = 5
@@ -28,19 +28,15 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 		changed[name] = values
 		return changed
 	}
-	add := func(operation string, q url.Values, title, caution string) {
-		path := "history/" + operation + "?" + q.Encode()
-		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command(operation, q), Path: path})
-	}
-	operation := "undo"
-	if !r.At.IsZero() {
-		operation = "restore"
+	add := func(q url.Values, title, caution string) {
+		path := "history/undo?" + q.Encode()
+		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command("undo", q), Path: path})
 	}
 	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.NeedsForce && !k.Messages }) {
-		add(operation, with("force", "true"), "Go back past the migration anyway", "The listed keys may end up in the wrong format.")
+		add(with("force", "true"), "Go back past the migration anyway", "The listed keys may end up in the wrong format.")
 	}
 	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.Messages }) {
-		add(operation, with("force", "true"), "Revert this object anyway", "The other objects keep their side of each message.")
+		add(with("force", "true"), "Revert this object anyway", "The other objects keep their side of each message.")
 		if len(plan.Conflicts) == 1 {
 			return all
 		}
@@ -57,26 +53,26 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 	}
 	const splits = "This splits transactions. Use it for independent records, never for balances."
 	earlier := plan.Earlier.UTC().Format(time.RFC3339Nano)
-	if !r.At.IsZero() {
+	if !r.To.IsZero() {
 		if !plan.Earlier.IsZero() {
-			add("restore", with("at", earlier), "Restore the preceding full minute", "This also discards the changes in between.")
+			add(with("to", earlier), "Undo to the preceding full minute", "This also discards the changes in between.")
 		}
-		add("restore", with("skip_conflicts", "true"), "Skip the conflicts", splits)
+		add(with("skip_conflicts", "true"), "Skip the conflicts", splits)
 		return all
 	}
 	if len(r.Requests) > 0 && len(later) > 0 && len(later) < maxSuggested {
 		requests := slices.Concat(r.Requests, slices.Sorted(maps.Keys(later)))
-		add("undo", with("request_id", requests...), "Undo the later requests too", "")
+		add(with("request_id", requests...), "Undo the later requests too", "")
 	}
 	if len(r.Prefixes) > 0 && len(plan.Changes) > 0 {
-		add("undo", with("skip_conflicts", "true"), "Skip the conflicts", splits)
+		add(with("skip_conflicts", "true"), "Skip the conflicts", splits)
 	} else if prefixes := recordPrefixes(plan.Changes); len(prefixes) > 0 && len(prefixes) <= maxSuggested {
 		q := with("prefix", prefixes...)
 		q.Set("skip_conflicts", "true")
-		add("undo", q, "Undo only the records without conflicts", splits)
+		add(q, "Undo only the records without conflicts", splits)
 	}
 	if !plan.Earlier.IsZero() {
-		add("restore", url.Values{"at": {earlier}}, "Restore the time before these changes", "This discards all later changes to all keys.")
+		add(url.Values{"to": {earlier}}, "Undo to the time before these changes", "This discards all later changes to all keys.")
 	}
 	manual := apitypes.RevertAlternative{Title: "Repair by hand from the history", Path: "history"}
 	manual.Command = r.command("history", url.Values{"request_id": r.Requests, "version": query["version"]})

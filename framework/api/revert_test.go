@@ -105,34 +105,38 @@ func TestRevertRejectsBadRequests(t *testing.T) {
 		"POST /undo?version=1&field=":              "bad_parameter",
 		"POST /undo?version=1&preview=x":           "bad_parameter",
 		"POST /undo?version=1&at=1":                "unknown_parameter",
-		"POST /restore":                            "bad_parameter",
-		"POST /restore?at=14:04":                   "bad_parameter",
-		"POST /restore?at=1&with_code=perhaps":     "bad_parameter",
-		"POST /restore?at=2999-01-01T00:00:00Z":    "bad_parameter",
-		"POST /restore?at=1&since=1&request_id=r":  "unknown_parameter",
+		"POST /undo?to=":                           "bad_parameter",
+		"POST /undo?request_id=r&with_code=true":   "bad_parameter",
+		"POST /undo?to=1&version=1":                "bad_parameter",
+		"POST /undo?to=1&until=1":                  "bad_parameter",
+		"POST /undo?to=14:04":                      "bad_parameter",
+		"POST /undo?to=1&with_code=perhaps":        "bad_parameter",
+		"POST /undo?to=2999-01-01T00:00:00Z":       "bad_parameter",
+		"POST /undo?to=1&since=1":                  "bad_parameter",
+		"POST /undo?to=1&request_id=r":             "bad_parameter",
 	} {
 		method, rest, _ := strings.Cut(request, " ")
 		t.Run(request, func(t *testing.T) { s.do(method, "/api/objects/a/history"+rest, "").wantError(t, 400, code) })
 	}
 }
 
-// TestRestoreWithCode checks that rolling back requires the deploy right and does not overwrite a version that was saved after the preview.
-func TestRestoreWithCode(t *testing.T) {
+// TestUndoWithCode checks that rolling back requires the deploy right and does not overwrite a version that was saved after the preview.
+func TestUndoWithCode(t *testing.T) {
 	s := open(t, "a.lua", fillScript)
 	s.do("POST", "/objects/a?keys=1", "").want(t, 204, "")
-	restore := "/api/objects/a/history/restore?with_code=true&at=" + moment()
+	undoTo := "/api/objects/a/history/undo?with_code=true&to=" + moment()
 	save := func(n int) {
 		s.do("PUT", "/api/objects/a/source", fmt.Sprintf(`{"code":"function GET() return %d end"}`, n))
 	}
 	save(2)
 	writer := bearer(s.newToken("ann", "write", ""))
-	s.do("POST", restore, "", writer).wantError(t, 403, "missing_right")
+	s.do("POST", undoTo, "", writer).wantError(t, 403, "missing_right")
 
-	preview := succeed[apitypes.RevertPreview](s, "GET", restore)
+	preview := succeed[apitypes.RevertPreview](s, "GET", undoTo)
 	save(3)
-	s.do("POST", restore+"&preview="+url.QueryEscape(preview.Preview), "").wantError(t, 409, "preview_outdated")
-	if done := succeed[apitypes.Reverted](s, "POST", restore); preview.CodeVersion != 1 || done.NewVersionID != 4 {
-		t.Errorf("the preview names version %d, and the restore created version %d", preview.CodeVersion, done.NewVersionID)
+	s.do("POST", undoTo+"&preview="+url.QueryEscape(preview.Preview), "").wantError(t, 409, "preview_outdated")
+	if done := succeed[apitypes.Reverted](s, "POST", undoTo); preview.CodeVersion != 1 || done.NewVersionID != 4 {
+		t.Errorf("the preview names version %d, and the undo created version %d", preview.CodeVersion, done.NewVersionID)
 	}
 }
 
@@ -143,10 +147,10 @@ func TestInexactRestoreOffersTheMinute(t *testing.T) {
 			time.Sleep(4 * time.Second)
 			s.do("POST", "/objects/a", "").want(t, 204, "")
 		}
-		const restore = "/api/objects/a/history/restore?at=2000-01-01T00:01:10Z"
-		s.do("POST", restore, "").wantError(t, 409, "revert_conflict")
-		next := succeed[apitypes.RevertPreview](s, "GET", restore).Alternatives[0]
-		if want := "station restore a --at 2000-01-01T00:01:00Z"; next.Command != want {
+		const undoTo = "/api/objects/a/history/undo?to=2000-01-01T00:01:10Z"
+		s.do("POST", undoTo, "").wantError(t, 409, "revert_conflict")
+		next := succeed[apitypes.RevertPreview](s, "GET", undoTo).Alternatives[0]
+		if want := "station undo a --to 2000-01-01T00:01:00Z"; next.Command != want {
 			t.Errorf("got %q, want %q", next.Command, want)
 		}
 		succeed[apitypes.Reverted](s, "POST", "/api/objects/a/"+next.Path)

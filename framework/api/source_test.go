@@ -179,7 +179,8 @@ func TestRollbackFields(t *testing.T) {
 		s.put("a", versionOf(9))
 		n := itoa(2*i + 4)
 		s.do("POST", "/objects/a"+c.query, c.body, c.header).want(t, 200,
-			`{"status":"ok","message":"Rolled back to version 1","version_id":1,"new_version_id":`+n+`,"object_id":"a"}`)
+			`{"status":"ok","message":"Rolled back to version 1","version_id":1,"new_version_id":`+n+
+				`,"old_version_id":`+itoa(2*i+3)+`,"object_id":"a"}`)
 		if got := s.do("GET", "/api/objects/a/versions/"+n, "").body; !strings.Contains(got, `"author":"operator","message":"m"`) {
 			t.Errorf("%+v: got the version %s", c, got)
 		}

@@ -96,10 +96,10 @@ func (x deploymentHandler) putManifests(ctx context.Context, object id.Object, _
 	return &apitypes.StaticChanged{ObjectConfirmation: confirmObject(object, "Stored the manifests"), Count: deleted}, nil
 }
 
-// restoreStatic serves POST /api/objects/{id}/static/restore.
-func (x fileHandler) restoreStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticRestored, error) {
-	var request apitypes.RestoreStaticRequest
-	if err := x.readJSON("restore", &request); err != nil {
+// rollBackStatic serves POST /api/objects/{id}/static/rollback.
+func (x fileHandler) rollBackStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticRolledBack, error) {
+	var request apitypes.RollbackStaticRequest
+	if err := x.readJSON("rollback", &request); err != nil {
 		return nil, err
 	}
 	r, err := x.editor.PlanRestore(ctx, object, request.Before, request.After)
@@ -111,5 +111,5 @@ func (x fileHandler) restoreStatic(ctx context.Context, object id.Object, _ args
 	if err != nil {
 		return nil, err
 	}
-	return &apitypes.StaticRestored{Restored: orEmpty(r.Restore), Skipped: orEmpty(r.Skip), Obsolete: orEmpty(r.Obsolete)}, nil
+	return &apitypes.StaticRolledBack{Reverted: orEmpty(r.Restore), Skipped: orEmpty(r.Skip), Obsolete: orEmpty(r.Obsolete)}, nil
 }

@@ -92,7 +92,6 @@ func TestNarrowRights(t *testing.T) {
 		"write DELETE /api/objects/{id}/history",
 		"write DELETE /api/objects/{id}/state",
 		"write POST /api/objects/{id}/create",
-		"write POST /api/objects/{id}/history/restore",
 		"write POST /api/objects/{id}/history/undo",
 		"write POST /api/objects/{id}/instances/undo",
 		"write POST /api/objects/{id}/jobs",

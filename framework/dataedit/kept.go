@@ -206,7 +206,7 @@ func (e Editor) PlanRestore(ctx context.Context, object id.Object, from, to stri
 }
 
 func notKept(object id.Object, what string) error {
-	return errs.New(errs.Conflict, "nothing_to_undo",
+	return errs.New(errs.Conflict, "nothing_to_roll_back",
 		"The earlier contents of %s in %q are no longer stored. Deploy the earlier release from your project instead.", what, object)
 }
 

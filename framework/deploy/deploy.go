@@ -1,5 +1,5 @@
 // Package deploy releases a project's scripts, modules and embedded files as one unit. It plans a release, checks it, detects
-// conflicts with changes on the station, applies it with all-or-nothing semantics, and keeps the records that undo needs.
+// conflicts with changes on the station, applies it with all-or-nothing semantics, and keeps the records that a rollback needs.
 // DESIGN.md describes the protocol.
 package deploy
 

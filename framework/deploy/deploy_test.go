@@ -56,19 +56,19 @@ func TestDeployAndUndo(t *testing.T) {
 		t.Errorf("a release without changes was recorded: %+v", d)
 	}
 
-	want(t, "undoes", s.deploy(deploy.Request{Undo: true}).Undoes, 2)
+	want(t, "rolls back", s.deploy(deploy.Request{Rollback: true}).RollsBack, 2)
 	want(t, "scripts folder", s.folder(), with(one, "outside.lua", anyCaller))
 	s.restart()
-	want(t, "after the undo", s.get("a", "b", "gone", "outside"), "one not_found gone one")
+	want(t, "after the rollback", s.get("a", "b", "gone", "outside"), "one not_found gone one")
 	d, err := s.Deploy.Get(2)
 	must(t, err)
-	want(t, "undone by", d.UndoneBy, 3)
+	want(t, "rolled back by", d.RolledBackBy, 3)
 
-	s.refuse(deploy.Request{Undo: true}, "source_invalid") // outside.lua needs the module that the first deployment created
+	s.refuse(deploy.Request{Rollback: true}, "source_invalid") // outside.lua needs the module that the first deployment created
 	must(t, s.Sources.Delete(t.Context(), "outside", ""))
-	want(t, "undoes", s.deploy(deploy.Request{Undo: true}).Undoes, 1)
+	want(t, "rolls back", s.deploy(deploy.Request{Rollback: true}).RollsBack, 1)
 	want(t, "scripts folder", s.folder(), files{})
-	s.refuse(deploy.Request{Undo: true}, "nothing_to_undo")
+	s.refuse(deploy.Request{Rollback: true}, "nothing_to_roll_back")
 }
 
 func TestFailedChecksChangeNothing(t *testing.T) {
@@ -132,13 +132,13 @@ func TestConflicts(t *testing.T) {
 	want(t, "forced", s.get("a", "b", "c"), "one b c")
 
 	s.save("ann", "c", returns("hotfix"), nil)
-	s.refuse(deploy.Request{Undo: true}, "deployment_conflict")
+	s.refuse(deploy.Request{Rollback: true}, "deployment_conflict")
 	s.deploy(deploy.Request{Files: with(r.Files, "c.lua", returns("hotfix"))}) // changes nothing, but adopts the hotfix
 	s.deploy(deploy.Request{Files: r.Files})
 }
 
-// TestRolledBackObjects checks that a deployment detects an object that was rolled back to older modules, and that an undo reinstates the
-// rollback.
+// TestRolledBackObjects checks that a deployment detects an object that was rolled back to older modules, and that a rollback reinstates
+// the rollback.
 func TestRolledBackObjects(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -157,9 +157,9 @@ func TestRolledBackObjects(t *testing.T) {
 	three.Force = true
 	s.deploy(three)
 	want(t, "after the deployment", s.get("a", "b", "outside"), "three three three")
-	s.deploy(deploy.Request{Undo: true})
+	s.deploy(deploy.Request{Rollback: true})
 	s.restart()
-	want(t, "after the undo", s.get("a", "b", "outside"), "one one one")
+	want(t, "after the rollback", s.get("a", "b", "outside"), "one one one")
 	want(t, "prunable", s.plan(three).Prunable, "[]")
 }
 
@@ -230,7 +230,7 @@ func TestHostNamesMove(t *testing.T) {
 	renamed.Prune = true
 	s.deploy(renamed)
 	want(t, "renamed", owners(), "[c a]")
-	s.deploy(deploy.Request{Undo: true})
+	s.deploy(deploy.Request{Rollback: true})
 	want(t, "undone", owners(), "[b a]")
 }
 
@@ -245,8 +245,8 @@ func TestExportAndImport(t *testing.T) {
 	for range 2 {
 		must(t, to.Deploy.Import(t.Context(), []byte(from.export()), func(_ id.Object, version uint64) uint64 { return version + 1 }))
 	}
-	want(t, "number", to.deploy(deploy.Request{Undo: true}).Number, 3)
-	want(t, "after the undo", to.get("a"), "one")
+	want(t, "number", to.deploy(deploy.Request{Rollback: true}).Number, 3)
+	want(t, "after the rollback", to.get("a"), "one")
 }
 
 func TestMigrations(t *testing.T) {
@@ -271,13 +271,13 @@ func TestMigrations(t *testing.T) {
 	until(t, "the migration has run", func() bool { return s.get("a") == "201" })
 	want(t, "pending migrations", s.plan(working).Items[0].Migrations, "[]")
 
-	want(t, "past migrations", s.plan(deploy.Request{Undo: true}).Items[0].PastMigrations, "[to_cents]")
-	s.refuse(deploy.Request{Undo: true}, "past_migration")
-	s.deploy(deploy.Request{Undo: true, Force: true})
-	want(t, "price after the undo", s.get("a"), 202)
+	want(t, "past migrations", s.plan(deploy.Request{Rollback: true}).Items[0].PastMigrations, "[to_cents]")
+	s.refuse(deploy.Request{Rollback: true}, "past_migration")
+	s.deploy(deploy.Request{Rollback: true, Force: true})
+	want(t, "price after the rollback", s.get("a"), 202)
 }
 
-// TestUndoOfFailedMigration checks that an undo does not need to be forced if the migration changed nothing.
+// TestUndoOfFailedMigration checks that a rollback does not need to be forced if the migration changed nothing.
 func TestUndoOfFailedMigration(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
@@ -289,17 +289,17 @@ func TestUndoOfFailedMigration(t *testing.T) {
 	s.deploy(r)
 	until(t, "the migration has failed", func() bool { return s.get("a") == "migration_failed" })
 	s.refuse(deploy.Request{Files: r.Files}, "checks_failed")
-	s.deploy(deploy.Request{Undo: true})
+	s.deploy(deploy.Request{Rollback: true})
 	until(t, "the object works again", func() bool { return s.get("a") == "2" })
 }
 
-// TestRedeployAfterUndo checks that an embedded file left in the scripts folder by an undo does not interfere with the next deployment.
+// TestRedeployAfterUndo checks that an embedded file left in the scripts folder by a rollback does not interfere with the next deployment.
 func TestRedeployAfterUndo(t *testing.T) {
 	testenv.Parallel(t)
 	s := newStation(t)
 	s.deploy(deploy.Request{Files: files{"a.lua": returns("no page")}})
 	s.deploy(deploy.Request{Files: files{"a.lua": page, "a/page.html": "wrong"}})
-	s.deploy(deploy.Request{Undo: true})
+	s.deploy(deploy.Request{Rollback: true})
 	fixed := files{"a.lua": page, "a/page.html": "fixed"}
 	s.deploy(deploy.Request{Files: fixed})
 	want(t, "scripts folder", s.folder(), fixed)

@@ -150,7 +150,7 @@ func TestUnfinishedDeployment(t *testing.T) {
 	d, err := s.Deploy.Get(2)
 	must(t, err)
 	want(t, "unfinished", d.Unfinished, true)
-	s.refuse(deploy.Request{Undo: true}, "deployment_unfinished")
+	s.refuse(deploy.Request{Rollback: true}, "deployment_unfinished")
 	_, err = s.Sources.Publish(t.Context(), sources.Publication{Object: "other", Text: []byte(anyCaller)})
 	wantCode(t, err, "deployment_unfinished")
 

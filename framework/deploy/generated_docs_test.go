@@ -17,7 +17,7 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Failed checks that a plan lists", docstest.Count(maxProblems), "The rest are omitted"},
 		{"Deployment records", docstest.Count(MaxKept) + ", and " + docstest.Size(maxKeptSize) + " in total",
 			"The oldest are deleted, except those of the releases below"},
-		{"Releases per project whose replaced static files are kept", docstest.Count(model.KeptReleases), "`nothing_to_undo` (409)"},
+		{"Releases per project whose replaced static files are kept", docstest.Count(model.KeptReleases), "`nothing_to_roll_back` (409)"},
 		{"Sources that `station pull` fetches", docstest.Size(maxTree), "`too_large` (413)"},
 	})
 }

@@ -146,8 +146,8 @@ var paths = map[string]func(a *attempt, force bool) error{
 		_, err := a.Deploy.Deploy(a.t.Context(), deploy.Request{Files: files{a.path: a.next}, Force: force})
 		return err
 	},
-	"undo": func(a *attempt, force bool) error {
-		_, err := a.Deploy.Deploy(a.t.Context(), deploy.Request{Undo: true, Force: force})
+	"deployment rollback": func(a *attempt, force bool) error {
+		_, err := a.Deploy.Deploy(a.t.Context(), deploy.Request{Rollback: true, Force: force})
 		return err
 	},
 	"rollback, or restore of only the script": func(a *attempt, force bool) error {

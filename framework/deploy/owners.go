@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Claim records how a deployment changed the owners of another project's source, so that an undo can reverse the change.
+// Claim records how a deployment changed the owners of another project's source, so that a rollback can reverse the change.
 type Claim struct {
 	Joined    bool     `json:"joined,omitzero"`     // the deploying project was not an owner before
 	Displaced []string `json:"displaced,omitempty"` // the projects that lost the source
@@ -58,7 +58,7 @@ func (p *Plan) planOwners() {
 			p.claim(s)
 		}
 	}
-	for object, c := range p.undone.Claims {
+	for object, c := range p.target.Claims {
 		switch {
 		case !p.owns(object): // it has been transferred again
 		case c.Joined:
@@ -79,8 +79,8 @@ func (p *Plan) claim(s *sources.Step) {
 		if !p.owns(s.Object) {
 			p.claims[s.Object] = Claim{Joined: true}
 		}
-	case identical && (!p.request.Force || p.request.Undo): // a script has only one owner
-		if !p.request.Undo {
+	case identical && (!p.request.Force || p.request.Rollback): // a script has only one owner
+		if !p.request.Rollback {
 			message := fmt.Sprintf("this script still belongs to the project %q, which can change or prune it; "+
 				"force the deployment to transfer ownership", others[0])
 			p.Warnings = model.MergeWarnings(p.Warnings, []model.Warning{{File: s.Path, Line: 1, Message: message}})

@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/deploy"
 )
 
-// TestBusyProject checks that one project's deployments do not push out another project's ownership or undo.
+// TestBusyProject checks that one project's deployments do not push out another project's ownership or rollback.
 func TestBusyProject(t *testing.T) {
 	s := newStation(t)
 	for i := range 7 {
@@ -16,11 +16,11 @@ func TestBusyProject(t *testing.T) {
 	for i := range deploy.MaxKept {
 		s.deploy(deploy.Request{Project: "busy", Files: files{"b.lua": returns(fmt.Sprint(i))}, Prune: true})
 	}
-	undo := deploy.Request{Project: "quiet", Undo: true}
+	rollback := deploy.Request{Project: "quiet", Rollback: true}
 	for i := range 5 {
-		want(t, "undoes", s.deploy(undo).Undoes, 7-i)
+		want(t, "rolls back", s.deploy(rollback).RollsBack, 7-i)
 	}
-	s.refuse(undo, "nothing_to_undo")
+	s.refuse(rollback, "nothing_to_roll_back")
 	s.refuse(deploy.Request{Project: "busy", Files: files{"a.lua": returns("busy")}}, "deployment_conflict")
 	s.refuse(deploy.Request{Files: files{"a.lua": returns("no project")}}, "deployment_conflict")
 }

@@ -29,12 +29,13 @@ type Request struct {
 	Project string                     // the name of the project; if empty, the release claims no sources
 	Static  map[id.Object]StaticChange // the static files on the station and in the release; other objects keep theirs
 
-	Files  map[string]string // scripts, modules and embedded files by path; empty for an undo
+	Files  map[string]string // scripts, modules and embedded files by path; empty for a rollback
 	Pulled map[string]Pulled // the station's files that the client has seen, by path
 
-	Undo  bool // restore the sources from before the project's newest deployment that has not been undone
-	Prune bool // take sources out of service that the project deployed earlier but that are not in Files
-	Force bool // overwrite conflicts, and see sources.Publication
+	Rollback bool   // go back to the sources from before the project's newest deployment that is in effect
+	Target   uint64 // if not 0, the deployment to roll back instead; it must be the project's last one, and can be a rollback
+	Prune    bool   // take sources out of service that the project deployed earlier but that are not in Files
+	Force    bool   // overwrite conflicts, and see sources.Publication
 
 	Author  string
 	Message string
@@ -45,11 +46,11 @@ type Request struct {
 // Plan describes what a Request would change, along with the results of the checks.
 type Plan struct {
 	ID        string // identifies the changes and the state of the station that they are based on
-	Undoes    uint64 // the deployment that an undo reverses
+	RollsBack uint64 // the deployment that a rollback reverses
 	Items     []Item // sorted by path
 	Conflicts []Conflict
 	Problems  []Problem
-	Warnings  []model.Warning // likely mistakes, which do not stop the deployment; not set for an undo
+	Warnings  []model.Warning // likely mistakes, which do not stop the deployment; not set for a rollback
 	Prunable  []string        // without Request.Prune, the paths that it would take out of service
 
 	Disowned []Change                   // shared modules that the project gives up
@@ -64,12 +65,12 @@ type Plan struct {
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
 
-	undone Deployment             // the deployment that an undo reverses; otherwise zero
+	target Deployment             // the deployment that a rollback reverses; otherwise zero
 	owners map[id.Object][]string // state.Owners after the deployment
 	claims map[id.Object]Claim
 
-	// hotfixes holds the sources that an undo reverts to a version that was edited directly on the station. These sources are not recorded
-	// as deployed, so the next deployment again reports a conflict instead of silently overwriting the edit.
+	// hotfixes holds the sources that a rollback reverts to a version that was edited directly on the station. These sources are not
+	// recorded as deployed, so the next deployment again reports a conflict instead of silently overwriting the edit.
 	hotfixes map[id.Object]bool
 }
 
@@ -83,7 +84,7 @@ type Item struct {
 }
 
 // Plan returns what Deploy would do, without changing anything or blocking saves. Conflicts and failed checks are part of the
-// plan. Plan returns errs.Invalid or errs.TooLarge for a malformed request, errs.Conflict if there is nothing to undo, and
+// plan. Plan returns errs.Invalid or errs.TooLarge for a malformed request, errs.Conflict if there is nothing to roll back, and
 // errs.Unavailable while an earlier deployment is unfinished or the cluster has no leader.
 func (m *Manager) Plan(ctx context.Context, r Request) (*Plan, error) { return m.plan(ctx, r, false) }
 
@@ -103,7 +104,7 @@ func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, erro
 	if r.PlanID != "" && r.PlanID != p.ID {
 		return nil, errPlanChanged
 	}
-	if !passed && !r.Undo {
+	if !passed && !r.Rollback {
 		for i := range p.steps {
 			p.Warnings = model.MergeWarnings(p.Warnings, p.steps[i].Warnings())
 		}
@@ -134,8 +135,10 @@ func (r *Request) validate() error {
 		return badBundle("The deployment's commit must be valid UTF-8 and at most %d bytes long.", MaxCommit)
 	case len(r.Project) > MaxProject || !utf8.ValidString(r.Project):
 		return badBundle("The project's name must be valid UTF-8 and at most %d bytes long.", MaxProject)
-	case r.Undo && (len(r.Files) > 0 || len(r.Static) > 0 || r.Prune):
-		return badBundle("An undo request cannot include files or set prune. It only restores sources that are already on the station.")
+	case r.Rollback && (len(r.Files) > 0 || len(r.Static) > 0 || r.Prune):
+		return badBundle("A rollback request cannot include files or set prune. It only uses sources that are already on the station.")
+	case !r.Rollback && r.Target != 0:
+		return badBundle("Only a rollback request can name a deployment.")
 	}
 	return nil
 }
@@ -181,7 +184,7 @@ func objectOf(path string) id.Object {
 
 // compare fills in the parts of a plan that need no tests or dry runs: the changes, the conflicts and the guard's refusals.
 func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
-	if !p.request.Undo {
+	if !p.request.Rollback {
 		if p.set.Files, err = parseBundle(p.request.Files); err != nil {
 			return err
 		}
@@ -190,7 +193,7 @@ func (m *Manager) compare(ctx context.Context, p *Plan) (err error) {
 	if err != nil {
 		return err
 	}
-	if p.request.Undo {
+	if p.request.Rollback {
 		err = m.reverse(ctx, p, h, server)
 	} else {
 		p.findPrunable(server)
@@ -289,16 +292,19 @@ func (p *Plan) findPrunable(server map[id.Object]sources.Served) {
 	}
 }
 
-// reverse finds the project's newest deployment that has not been undone and sets the plan's sources to the versions that preceded it.
+// reverse finds the deployment to roll back and sets the plan's sources to the versions that preceded it.
 func (m *Manager) reverse(ctx context.Context, p *Plan, h *history, server map[id.Object]sources.Served) error {
-	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Project == p.request.Project && d.inEffect() })
+	r := &p.request
+	i := slices.IndexFunc(h.Deployments, func(d Deployment) bool { return d.Project == r.Project && (d.inEffect() || r.Target != 0) })
 	if i < 0 {
-		return errs.New(errs.Conflict, "nothing_to_undo",
-			`There is no deployment to undo in the project %q. Check the "project" setting against "station deployments".`,
-			p.request.Project)
+		return errs.New(errs.Conflict, "nothing_to_roll_back",
+			`There is no deployment to roll back in the project %q. Check the "project" setting against "station deployments".`, r.Project)
 	}
 	d := &h.Deployments[i]
-	p.Undoes, p.undone, p.hotfixes = d.Number, *d, map[id.Object]bool{}
+	if r.Target != 0 && r.Target != d.Number {
+		return errs.New(errs.Conflict, "nothing_to_roll_back", "Only the project's last deployment, %d, can be rolled back.", d.Number)
+	}
+	p.RollsBack, p.target, p.hotfixes = d.Number, *d, map[id.Object]bool{}
 	for _, c := range d.Changes {
 		p.hotfixes[c.Object] = c.Forced
 		if c.Action == Create {
@@ -309,15 +315,15 @@ func (m *Manager) reverse(ctx context.Context, p *Plan, h *history, server map[i
 		switch {
 		case errs.Is(err, errs.NotFound) && c.Action == Relink: // the object has been deleted
 		case errs.Is(err, errs.NotFound):
-			return errs.New(errs.Conflict, "nothing_to_undo",
-				"Deployment %d cannot be undone because the earlier version of %s is no longer stored. "+
+			return errs.New(errs.Conflict, "nothing_to_roll_back",
+				"Deployment %d cannot be rolled back because the earlier version of %s is no longer stored. "+
 					"Deploy the earlier release from your project instead.", d.Number, c.Path)
 		case err != nil:
 			return err
 		case slices.ContainsFunc(v.Uses, func(u storage.Use) bool { return u.Skips > 0 }): // the object had been rolled back
 			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text, Holds: v.Uses})
 			p.hotfixes[c.Object] = true
-		case c.Action != Relink: // restoring the modules relinks their users
+		case c.Action != Relink: // reverting the modules relinks their users
 			p.set.Files = append(p.set.Files, sources.File{Path: c.Path, Source: v.Text})
 		}
 	}
@@ -347,17 +353,17 @@ func newItem(s *sources.Step) Item {
 
 // hash returns the plan's ID. Any save on the station changes the ID because the save could affect the results of the checks.
 func (p *Plan) hash() string {
-	parts := []any{p.fingerprint, p.state.Last, p.Undoes, p.request.Project, p.state.Owners, p.Disowned, p.Static}
+	parts := []any{p.fingerprint, p.state.Last, p.RollsBack, p.request.Project, p.state.Owners, p.Disowned, p.Static}
 	for i := range p.steps {
 		parts = append(parts, p.Items[i].Change, p.steps[i].Hash)
 	}
 	return storage.Hash(mustMarshal(parts))
 }
 
-// Changed reports whether Deploy would record a deployment. An undo is recorded even if it changes no sources, because otherwise the next
-// undo would select the same deployment instead of the one before it.
+// Changed reports whether Deploy would record a deployment. A rollback is recorded even if it changes no sources, because otherwise the
+// next rollback would select the same deployment instead of the one before it.
 func (p *Plan) Changed() bool {
-	return p.Undoes > 0 || len(p.Disowned) > 0 || len(p.Conflicts) > 0 || len(p.staticChanges()) > 0 ||
+	return p.RollsBack > 0 || len(p.Disowned) > 0 || len(p.Conflicts) > 0 || len(p.staticChanges()) > 0 ||
 		slices.ContainsFunc(p.Items, func(item Item) bool { return item.Action != Unchanged })
 }
 
@@ -387,16 +393,16 @@ func (p *Plan) deployment() *Deployment {
 		return nil
 	}
 	d := &Deployment{
-		Number:  p.state.Last + 1,
-		Time:    time.Now().UTC().Truncate(time.Microsecond),
-		Author:  p.request.Author,
-		Message: p.request.Message,
-		Commit:  p.request.Commit,
-		Undoes:  p.Undoes,
-		Project: p.request.Project,
-		Changes: slices.Clone(p.Disowned),
-		Static:  p.staticChanges(),
-		Claims:  p.claims,
+		Number:    p.state.Last + 1,
+		Time:      time.Now().UTC().Truncate(time.Microsecond),
+		Author:    p.request.Author,
+		Message:   p.request.Message,
+		Commit:    p.request.Commit,
+		RollsBack: p.RollsBack,
+		Project:   p.request.Project,
+		Changes:   slices.Clone(p.Disowned),
+		Static:    p.staticChanges(),
+		Claims:    p.claims,
 	}
 	for _, item := range p.Items {
 		if item.Action != Unchanged {

@@ -23,7 +23,7 @@ const (
 	journalKey    = "journal/"    // followed by an object ID; registry.Source. Only on a standalone station.
 )
 
-// Limits on the deployment records. The newest record and those in history.undoable are always kept.
+// Limits on the deployment records. The newest record and those in history.reversible are always kept.
 const (
 	MaxKept     = 100
 	maxKeptSize = 2 << 20 // bytes
@@ -40,21 +40,21 @@ type table interface {
 
 // Deployment is the record of a deployment.
 type Deployment struct {
-	Number  uint64    `json:"number"`
-	Time    time.Time `json:"time"`
-	Author  string    `json:"author"`
-	Message string    `json:"message,omitzero"`
-	Commit  string    `json:"commit,omitzero"`
-	Undoes  uint64    `json:"undoes,omitzero"` // the deployment that this one reversed
-	Changes []Change  `json:"changes"`         // sorted by path; without unchanged sources
+	Number    uint64    `json:"number"`
+	Time      time.Time `json:"time"`
+	Author    string    `json:"author"`
+	Message   string    `json:"message,omitzero"`
+	Commit    string    `json:"commit,omitzero"`
+	RollsBack uint64    `json:"undoes,omitzero"` // the deployment that this one reversed; stored records use this name
+	Changes   []Change  `json:"changes"`         // sorted by path; without unchanged sources
 
 	Project string                     `json:"project,omitzero"`
 	Static  map[id.Object]StaticChange `json:"static,omitempty"` // without unchanged manifests
 	Claims  map[id.Object]Claim        `json:"claims,omitempty"`
 
-	key        string // the record's key; empty if it is not stored yet
-	UndoneBy   uint64 `json:"-"` // the deployment that reversed this one
-	Unfinished bool   `json:"-"` // this station does not run all of the new versions yet
+	key          string // the record's key; empty if it is not stored yet
+	RolledBackBy uint64 `json:"-"` // the deployment that reversed this one
+	Unfinished   bool   `json:"-"` // this station does not run all of the new versions yet
 }
 
 // Action is the kind of change that a deployment makes to a source.
@@ -130,12 +130,15 @@ func damaged(key string, err error) error {
 	return errs.Wrap(errs.Corrupt, "deploy", err, "The deployment record %q is damaged. Restore the station from a backup.", key)
 }
 
-// sort orders the deployments and sets their UndoneBy fields.
+// sort orders the deployments and sets their RolledBackBy fields.
 func (h *history) sort() {
 	slices.SortFunc(h.Deployments, func(a, b Deployment) int { return cmp.Compare(b.Number, a.Number) })
-	for _, d := range h.Deployments {
-		if undone := h.find(d.Undoes); undone != nil {
-			undone.UndoneBy = d.Number
+	reversedBy := map[uint64]uint64{}
+	for i := range h.Deployments {
+		d := &h.Deployments[i]
+		d.RolledBackBy = reversedBy[d.Number]
+		if d.RolledBackBy == 0 { // a rollback that has been rolled back has no effect
+			reversedBy[d.RollsBack] = d.Number
 		}
 	}
 }
@@ -158,12 +161,12 @@ func (h *history) encode(old records) records {
 			change[key] = nil
 		}
 	}
-	size, undoable := 0, h.undoable()
+	size, reversible := 0, h.reversible()
 	var added []json.RawMessage
 	for i, d := range h.Deployments {
 		value := mustMarshal(d)
 		size += len(value)
-		_, needed := undoable[d.Number]
+		_, needed := reversible[d.Number]
 		switch {
 		case i > 0 && !needed && (size > maxKeptSize || i >= MaxKept):
 		case d.key == "":

@@ -38,7 +38,7 @@ func (p *Plan) planStatic() error {
 			p.Static[object] = c
 		}
 	}
-	for object, c := range p.undone.Static {
+	for object, c := range p.target.Static {
 		if len(p.otherOwners(object)) == 0 || mentioned[object] {
 			p.Static[object] = StaticChange{p.state.Static[object], c.Before}
 		}
@@ -55,11 +55,11 @@ func (p *Plan) staticChanges() map[id.Object]StaticChange {
 	return changes
 }
 
-// inEffect reports whether d is neither an undo nor undone.
-func (d *Deployment) inEffect() bool { return d.Undoes == 0 && d.UndoneBy == 0 }
+// inEffect reports whether d is neither a rollback nor rolled back.
+func (d *Deployment) inEffect() bool { return d.RollsBack == 0 && d.RolledBackBy == 0 }
 
-// undoable returns, by number, the deployments that the next model.KeptReleases undos of each project would reverse.
-func (h *history) undoable() map[uint64]Deployment {
+// reversible returns, by number, the deployments that the next model.KeptReleases rollbacks of each project would reverse.
+func (h *history) reversible() map[uint64]Deployment {
 	found, counts := map[uint64]Deployment{}, map[string]int{}
 	for _, d := range h.Deployments {
 		if d.inEffect() && counts[d.Project] < model.KeptReleases {
@@ -70,14 +70,14 @@ func (h *history) undoable() map[uint64]Deployment {
 	return found
 }
 
-// Manifests returns the hashes of the manifests that an object must keep: its current one, and those that an undo can go back to.
+// Manifests returns the hashes of the manifests that an object must keep: its current one, and those that a rollback can go back to.
 func (m *Manager) Manifests(ctx context.Context, object id.Object) ([]string, error) {
 	h, err := m.current(ctx, nil)
 	if err != nil {
 		return nil, err
 	}
 	hashes := []string{h.State.Static[object]}
-	for _, d := range h.undoable() {
+	for _, d := range h.reversible() {
 		hashes = append(hashes, d.Static[object].Before)
 	}
 	return hashes, nil

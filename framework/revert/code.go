@@ -52,17 +52,17 @@ type Code struct {
 	RollBack func(context.Context) (uint64, error)
 }
 
-// Outcome is the result of an undo or a restore.
+// Outcome is the result of an undo.
 type Outcome struct {
 	Plan    *Plan
-	Before  time.Time // the time that a reversal restores
+	Before  time.Time // the time that a reversal goes back to
 	Version uint64    // the version that the rollback created, or 0
 	Partial string    // describes what was changed if only the first of two commits succeeded
 }
 
-// ApplyWithCode restores the state and rolls back the script, in two separate commits. If the script that is live between those commits
+// ApplyWithCode reverts the state and rolls back the script, in two separate commits. If the script that is live between those commits
 // found one of its migration markers missing, it would start that migration. The order of the commits is chosen to prevent this.
-// If the second commit fails, ApplyWithCode sets Outcome.Partial along with the error. Calling it again finishes the restore.
+// If the second commit fails, ApplyWithCode sets Outcome.Partial along with the error. Calling it again finishes the undo.
 func (r *Reverter) ApplyWithCode(ctx context.Context, object id.Object, s Selection, by Author, code Code) (done Outcome, err error) {
 	plan, err := r.Preview(ctx, object, s)
 	if err != nil {
@@ -71,7 +71,7 @@ func (r *Reverter) ApplyWithCode(ctx context.Context, object id.Object, s Select
 	if err := s.Refusal(plan.Conflicts); err != nil {
 		return done, err
 	}
-	stateFirst, err := restoresStateFirst(ctx, plan, code)
+	stateFirst, err := revertsStateFirst(ctx, plan, code)
 	if err != nil {
 		return done, err
 	}
@@ -82,7 +82,7 @@ func (r *Reverter) ApplyWithCode(ctx context.Context, object id.Object, s Select
 		}
 		done.Version, err = code.RollBack(ctx)
 		if err != nil {
-			return halfDone("The state was restored, but rolling the script back failed", err)
+			return halfDone("The state was reverted, but rolling the script back failed", err)
 		}
 		return done, nil
 	}
@@ -93,18 +93,18 @@ func (r *Reverter) ApplyWithCode(ctx context.Context, object id.Object, s Select
 	}
 	done.Plan, done.Before, err = r.Apply(ctx, object, s, by)
 	if err != nil {
-		return halfDone(fmt.Sprintf("The script was rolled back to version %d, but restoring the state failed", code.Version), err)
+		return halfDone(fmt.Sprintf("The script was rolled back to version %d, but reverting the state failed", code.Version), err)
 	}
-	if plan.RestoresMarkers() { // the reversal must bring back the code and the markers together
+	if plan.RevertsMarkers() { // the reversal must bring back the code and the markers together
 		done.Before = beforeRollback
 	}
 	return done, nil
 }
 
-// restoresStateFirst reports whether ApplyWithCode should restore the state before rolling back the script. This is the case if the plan
+// revertsStateFirst reports whether ApplyWithCode should revert the state before rolling back the script. This is the case if the plan
 // changes migration markers, but not in a way that would make the live script run a migration.
-func restoresStateFirst(ctx context.Context, plan *Plan, code Code) (bool, error) {
-	if !plan.RestoresMarkers() {
+func revertsStateFirst(ctx context.Context, plan *Plan, code Code) (bool, error) {
+	if !plan.RevertsMarkers() {
 		return false, nil
 	}
 	for _, m := range plan.Migrations {
@@ -124,9 +124,9 @@ func halfDone(what string, cause error) (Outcome, error) {
 	if e.Code == "revert_conflict" { // that code promises that nothing has changed
 		e.Code = "preview_outdated"
 	}
-	e.Message = fmt.Sprintf("%s; run the restore again to finish it. The cause was: %s", what, e.Text())
+	e.Message = fmt.Sprintf("%s; run the undo again to finish it. The cause was: %s", what, e.Text())
 	return Outcome{Partial: what}, &e
 }
 
-// RestoresMarkers reports whether the plan changes any migration markers.
-func (p *Plan) RestoresMarkers() bool { return len(p.Migrations) > 0 }
+// RevertsMarkers reports whether the plan changes any migration markers.
+func (p *Plan) RevertsMarkers() bool { return len(p.Migrations) > 0 }

@@ -70,7 +70,7 @@ func TestApplyWithCode(t *testing.T) {
 				return restored
 			}
 			set("k", []byte("1"))
-			s := Selection{At: Moment(), MaxValue: 100}
+			s := Selection{To: Moment(), MaxValue: 100}
 			set("k", []byte("2"))
 			if c.migrated {
 				set(migration.Key("m"), migration.Marker{Done: true, Batches: 1}.Value())
@@ -92,7 +92,7 @@ func TestApplyWithCode(t *testing.T) {
 				t.Fatalf("state restored first: %v, want %v; error: %v", stateFirst, c.wantStateFirst, err)
 			}
 			if c.fails {
-				advises := strings.Contains(err.Error(), "run the restore again")
+				advises := strings.Contains(err.Error(), "run the undo again")
 				if isRestored() != stateFirst || advises != stateFirst || (done.Partial != "") != stateFirst {
 					t.Errorf("got %+v, %v; state restored: %v", done, err, isRestored())
 				}

@@ -102,7 +102,7 @@ func TestModel(t *testing.T) {
 			s.step(r, 2+run%10)
 		}
 		for at, want := range s.past {
-			got, code := s.try(Selection{At: at})
+			got, code := s.try(Selection{To: at})
 			outcomes["restore "+code]++
 			if code == "" && !maps.Equal(got, want) || code == "revert_conflict" && at.Second() == 0 {
 				t.Fatalf("run %d, restore to %s: got %v %s, want %v", run, at, got, code, want)

@@ -45,23 +45,31 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 }
 
 // CheckRollback reports what Rollback would do, without changing anything. It returns the same errors as Rollback.
-func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version uint64, force bool) (Plan, error) {
+func (o *Manager) CheckRollback(ctx context.Context, object id.Object, version uint64, force bool) (Plan, RolledBack, error) {
 	v, err := o.Reader.sourceVersion(ctx, object, version)
 	if err != nil {
-		return nil, err
+		return nil, RolledBack{}, err
 	}
 	if o.Behind(object) {
 		o.awaitSources(ctx)
 	}
 	o.linking.RLock()
-	uses, _, err := o.restoredUses(ctx, v)
+	uses, older, err := o.restoredUses(ctx, v)
 	o.linking.RUnlock()
 	if err != nil {
-		return nil, err
+		return nil, RolledBack{}, err
 	}
 	files := []File{{Path: o.PathOf(object), Source: v.Text, Holds: uses}}
 	plan, err := o.Check(ctx, ChangeSet{Files: files, Force: force, Preview: true})
-	return plan, cmp.Or(err, plan.explain())
+	result := RolledBack{Older: older}
+	for i := range plan {
+		if plan[i].Object == object {
+			result.Created = plan[i].Action != Keep
+		} else {
+			result.Relinked++
+		}
+	}
+	return plan, result, cmp.Or(err, plan.explain())
 }
 
 // errUnchanged is returned by a buildFunc if there is nothing to save.

@@ -186,19 +186,19 @@ type ManifestsRequest struct {
 	Manifests []map[string]string `json:"manifests,omitzero"` // each maps file names to hashes
 }
 
-// RestoreStaticRequest is a request to bring back an object's static files. The hashes come from the plan of an undo.
-type RestoreStaticRequest struct {
+// RollbackStaticRequest is a request to bring back an object's static files. The hashes come from the plan of a rollback.
+type RollbackStaticRequest struct {
 	Before string `json:"before"` // the current manifest
-	After  string `json:"after"`  // the manifest to restore
+	After  string `json:"after"`  // the manifest to go back to
 	DryRun bool   `json:"dry_run,omitzero"`
 }
 
-// StaticRestored lists the files that differed from the restored manifest.
-type StaticRestored struct {
+// StaticRolledBack lists the files that differed from the earlier manifest.
+type StaticRolledBack struct {
 	OK
-	Restored []string `json:"restored"`
+	Reverted []string `json:"reverted"`
 	Skipped  []string `json:"skipped"`  // written or deleted by a script or an operator, and left as they are
-	Obsolete []string `json:"obsolete"` // static files that are not in the manifest; the client deletes them after the undo
+	Obsolete []string `json:"obsolete"` // static files that are not in the manifest; the client deletes them after the rollback
 }
 
 // StaticChanged confirms that static files were stored or deleted.

@@ -9,13 +9,17 @@ type DeployRequest struct {
 	Project string `json:"project,omitzero"`
 	// Static identifies, by object, the static files on the station and in the release. Objects that are not listed keep theirs.
 	Static map[id.Object]StaticChange `json:"static,omitzero"`
-	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for an undo.
+	// Files holds the contents of the project's scripts, modules and embedded files by path. Omit it for a rollback.
 	Files map[string]string `json:"files,omitzero"`
 	// Pulled identifies, by path, the files that the client last fetched in a SourceTree. The client has already seen these versions, so
 	// overwriting them does not count as a conflict.
 	Pulled map[string]PulledFile `json:"pulled,omitzero"`
 
-	Undo  bool `json:"undo,omitzero"`  // restore the sources from before the project's newest deployment that has not been undone
+	// Rollback goes back to the sources from before the project's newest deployment that has not been rolled back. With DeploymentID, it
+	// reverses that deployment instead, which must be the project's last one and can be a rollback.
+	Rollback     bool   `json:"rollback,omitzero"`
+	DeploymentID uint64 `json:"deployment_id,omitzero"`
+
 	Prune bool `json:"prune,omitzero"` // take sources out of service that the project deployed earlier but that are not in Files
 	Force bool `json:"force,omitzero"` // overwrite conflicts, go back past a migration, or risk the loss of instances
 
@@ -44,14 +48,14 @@ type DeployPlan struct {
 	OK
 	PlanID string `json:"plan_id"`
 	// Ready reports whether the plan can be applied: it has no problems, and Force is either set or not needed.
-	Ready   bool   `json:"ready"`
-	Changed bool   `json:"changed"`         // false if no deployment would be recorded; always true for an undo
-	Undoes  uint64 `json:"undoes,omitzero"` // the deployment that an undo reverses
+	Ready     bool   `json:"ready"`
+	Changed   bool   `json:"changed"`             // false if no deployment would be recorded; always true for a rollback
+	RollsBack uint64 `json:"rolls_back,omitzero"` // the deployment that a rollback reverses
 
 	Changes   []DeployChange   `json:"changes"`           // sorted by path; includes unchanged sources
 	Conflicts []DeployConflict `json:"conflicts"`         // listed even with Force
 	Problems  []DeployProblem  `json:"problems"`          // the first 100
-	Warnings  []ScriptWarning  `json:"warnings,omitzero"` // they do not affect Ready; not set for an undo
+	Warnings  []ScriptWarning  `json:"warnings,omitzero"` // they do not affect Ready; not set for a rollback
 	Prunable  []string         `json:"prunable"`          // without Prune: the paths that Prune would take out of service
 
 	Disowned []string                   `json:"disowned,omitzero"` // paths of the shared modules that the project gives up
@@ -60,7 +64,7 @@ type DeployPlan struct {
 	ProblemCount int          `json:"problem_count"` // the number of failed checks, which may exceed the length of Problems
 	Notes        []DeployNote `json:"notes,omitzero"`
 
-	// Tests run only if nothing else stops the deployment. An undo runs no tests.
+	// Tests run only if nothing else stops the deployment. A rollback runs no tests.
 	TestsPassed  int `json:"tests_passed"`
 	TestsFailed  int `json:"tests_failed"`
 	TestsSkipped int `json:"tests_skipped"`
@@ -160,10 +164,10 @@ type Deployment struct {
 	Author       string         `json:"author"`
 	Message      string         `json:"message"`
 	Commit       string         `json:"commit,omitzero"`
-	Undoes       uint64         `json:"undoes,omitzero"`     // the deployment that this one reversed
-	UndoneBy     uint64         `json:"undone_by,omitzero"`  // the deployment that reversed this one
-	Unfinished   bool           `json:"unfinished,omitzero"` // the station is still switching objects to this release
-	Changes      []DeployChange `json:"changes"`             // sorted by path; without unchanged sources
+	RollsBack    uint64         `json:"rolls_back,omitzero"`     // the deployment that this one reversed
+	RolledBackBy uint64         `json:"rolled_back_by,omitzero"` // the deployment that reversed this one
+	Unfinished   bool           `json:"unfinished,omitzero"`     // the station is still switching objects to this release
+	Changes      []DeployChange `json:"changes"`                 // sorted by path; without unchanged sources
 
 	Project string                     `json:"project,omitzero"`
 	Static  map[id.Object]StaticChange `json:"static,omitzero"` // the objects whose static files changed

@@ -38,8 +38,7 @@ type HistoryErased struct {
 	Erased int `json:"erased"` // number of keys
 }
 
-// RevertPlan describes what an undo or a restore changes. The counts cover all keys, but the lists of changes and conflicts hold only one
-// page.
+// RevertPlan describes what an undo changes. The counts cover all keys, but the lists of changes and conflicts hold only one page.
 type RevertPlan struct {
 	Changed     int `json:"changed"`     // keys that change, including those that are deleted
 	Deleted     int `json:"deleted"`     // keys that are deleted
@@ -48,12 +47,12 @@ type RevertPlan struct {
 	Changes   []RevertedKey `json:"changes"`
 	Conflicts []RevertedKey `json:"conflicts"`
 
-	Migrations  []string        `json:"migrations,omitzero"`   // the migrations whose markers are restored
+	Migrations  []string        `json:"migrations,omitzero"`   // the migrations whose markers are reverted
 	CodeVersion uint64          `json:"code_version,omitzero"` // with_code: the version to roll back to, unless its code is live
 	Warnings    []RevertWarning `json:"warnings"`              // show all of them before asking for confirmation
 }
 
-// RevertedKey is a key that an undo or a restore either changes or is unable to change.
+// RevertedKey is a key that an undo either changes or is unable to change.
 type RevertedKey struct {
 	Key     string `json:"key,omitzero"`     // omitted in a conflict with a job, messages, or a key that is no longer in the history
 	Job     string `json:"job,omitzero"`     // the name of the waiting job that causes a conflict
@@ -65,13 +64,13 @@ type RevertedKey struct {
 	Messages      bool     `json:"messages,omitzero"`       // the changes sent or applied messages; "force" overrides this conflict
 }
 
-// RevertWarning describes how the result of an undo or a restore might differ from what the user expects.
+// RevertWarning describes how the result of an undo might differ from what the user expects.
 type RevertWarning struct {
 	Code    string `json:"code"`    // machine-readable
 	Message string `json:"message"` // human-readable
 }
 
-// RevertPreview is the preview of an undo or a restore.
+// RevertPreview is the preview of an undo.
 type RevertPreview struct {
 	OK
 	ObjectID id.Object `json:"object_id"`
@@ -83,7 +82,7 @@ type RevertPreview struct {
 	Alternatives []RevertAlternative `json:"alternatives,omitzero"` // what to try instead
 }
 
-// RevertAlternative is a next step after a refused undo or restore.
+// RevertAlternative is a next step after a refused undo.
 type RevertAlternative struct {
 	Title   string `json:"title"`
 	Caution string `json:"caution,omitzero"`
@@ -91,14 +90,14 @@ type RevertAlternative struct {
 	Path    string `json:"path"` // of the preview or list to get, relative to the object's URL
 }
 
-// Reverted confirms an undo or a restore.
+// Reverted confirms an undo.
 type Reverted struct {
 	ObjectConfirmation
 	RevertPlan
 	RequestID    string   `json:"request_id"`              // identifies the changes in the history
 	NewVersionID uint64   `json:"new_version_id,omitzero"` // with_code: the version that the rollback created
 	Reverse      []string `json:"reverse"`                 // the commands that reverse the operation, in order; empty if there are none
-	ReverseAt    Time     `json:"reverse_at,omitzero"`     // after a restore of all keys: the time that the reversal restores
+	ReverseTo    Time     `json:"reverse_to,omitzero"`     // if all keys went back to a time: the "to" of the reversal
 
 	Notes []DeployNote `json:"notes,omitzero"` // how the script fits the data
 }

@@ -231,14 +231,16 @@ type VersionSource struct {
 type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
 	Message   string      `json:"message,omitzero"`
-	Force     bool        `json:"force,omitzero"` // go back past a migration, or risk the loss of instances
+	Force     bool        `json:"force,omitzero"`   // go back past a migration, or risk the loss of instances
+	DryRun    bool        `json:"dry_run,omitzero"` // make the checks, but change nothing
 }
 
-// RolledBack confirms a rollback.
+// RolledBack confirms a rollback, or describes it in a dry run.
 type RolledBack struct {
 	Confirmation
-	VersionID    uint64    `json:"version_id"`     // the version that was restored
-	NewVersionID uint64    `json:"new_version_id"` // the version that is live now
+	VersionID    uint64    `json:"version_id"`     // the version that was rolled back to
+	NewVersionID uint64    `json:"new_version_id"` // the version that is live now; 0 in a dry run
+	OldVersionID uint64    `json:"old_version_id"` // the version that was live before; 0 if the object was out of service
 	ObjectID     id.Object `json:"object_id"`
 	Unchanged    bool      `json:"unchanged,omitzero"`     // the live version already had this code, so no version was created
 	OlderModules []string  `json:"older_modules,omitzero"` // paths of the modules for which the object now uses an older version

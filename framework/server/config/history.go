@@ -16,7 +16,7 @@ const historyBlock = "history"
 var historySettings = plugin.Schema{
 	{
 		Name: "keep", Type: plugin.Duration, Default: "30d",
-		Doc: "How long each object keeps the earlier values of its keys, for undo and restore. " +
+		Doc: "How long each object keeps the earlier values of its keys, for undo. " +
 			"0 turns the history off; each object then deletes its history at its next change.",
 	},
 	{

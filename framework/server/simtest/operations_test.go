@@ -137,9 +137,9 @@ func (r *run) revert(ctx context.Context, q revertRequest) (err error) {
 	case "undo":
 		s.Requests = []string{requestID("call", q.Target)}
 	case "restore":
-		s.At, s.SkipConflicts = r.restoreTime(q.Target), true // most restores conflict with a job or a ttl
+		s.To, s.SkipConflicts = r.restoreTime(q.Target), true // most restores conflict with a job or a ttl
 		if r.plant == plantLateRestore {
-			s.At = s.At.Add(2 * time.Second)
+			s.To = s.At.Add(2 * time.Second)
 		}
 	}
 	_, _, err = r.reverter.Apply(ctx, object, s, by)

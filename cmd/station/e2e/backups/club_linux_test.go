@@ -63,7 +63,7 @@ func TestClub(t *testing.T) {
 	c.upload(tess, "/import", "file", list.String())
 	c.send(ada, "POST /profile", "city=Bonn", http.StatusSeeOther)
 	c.awaitCount(members, "member:", "--search", "example.org", "--within", "name")
-	c.documented(c.developer, "station deploy --undo", "--yes")
+	c.documented(c.developer, "station rollback", "--yes")
 	c.documented(c.developer, "station undo club --version 3 --prefix member: --field name --remote", "--yes")
 	c.awaitCount(members, "member:", "--search", "Müller", "--within", "name")
 	c.awaitCount(1, "member:", "--where", "city = Bonn")

@@ -74,7 +74,7 @@ func TestConsoleConcurrentScriptEdits(t *testing.T) {
 	o.focus("Describe your changes")
 	checkResponse(s, "shop", "theirs")
 	o.press("Overwrite")
-	o.press("Undo")
+	o.press("Roll back")
 	o.waitForText("edited since version 5")
 	checkResponse(s, "shop", "theirs")
 	saved := string(s.Fetch(http.MethodGet, "/api/objects/shop/versions/4", http.NoBody, http.StatusOK))
@@ -84,9 +84,9 @@ func TestConsoleConcurrentScriptEdits(t *testing.T) {
 
 	o.keys("s", chromedp.ModifierCtrl)
 	o.waitForText("Version 6 is live")
-	o.focus("Undo") // a notification stays open while it has focus
+	o.focus("Roll back") // a notification stays open while it has focus
 	saveSource(s, "shop", map[string]any{"code": `function GET() return "newer" end`})
-	o.press("Undo") // must fail, because it would also undo the other user's save
+	o.press("Roll back") // must fail, because it would also roll back the other user's save
 	o.waitForText("is not based on its newest version")
 	checkResponse(s, "shop", "newer")
 	o.waitForText(`return "newer"`)
@@ -148,7 +148,7 @@ func TestConsoleVersions(t *testing.T) {
 	o.waitForText("-- " + markup)
 	o.checkAccessibility()
 	o.press("Roll back to version 1")
-	o.press("Undo")
+	o.press("Reverse")
 	o.waitForText("3\nRolled back to version 1")
 	o.waitForText("4\nRolled back to version 2")
 	checkResponse(s, "shop", "Closed")

@@ -52,7 +52,7 @@ func deployFiles(t *testing.T, s *stationtest.Station, release apitypes.DeployRe
 }
 
 // TestConsoleUndo finds a bad version's changes in a key's history, undoes them, and reverses the undo. It then undoes a single call and
-// restores the state to an earlier time.
+// all changes since an earlier time.
 func TestConsoleUndo(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"club": clubScript})
@@ -62,7 +62,7 @@ func TestConsoleUndo(t *testing.T) {
 	beforeDamage := time.Now()
 	deployFiles(t, s, apitypes.DeployRequest{Files: map[string]string{"club.lua": damagingScript}, Force: true})
 	s.Fetch(http.MethodPost, "/objects/club", http.NoBody, http.StatusNoContent)
-	deployFiles(t, s, apitypes.DeployRequest{Undo: true})
+	deployFiles(t, s, apitypes.DeployRequest{Rollback: true})
 	put("name=ada")
 
 	o := newOperator(t, s.URL)
@@ -108,22 +108,22 @@ func TestConsoleUndo(t *testing.T) {
 	o.press("Change 2 keys")
 	o.waitForText("refused because of 1 conflict")
 	checkResponse(s, "club", "ada@new.example 3, bob@new.example")
-	o.press("Restore the time before these changes…")
+	o.press("Undo to the time before these changes…")
 	o.waitForText("discards any changes that are made after this preview")
 	o.press("Change 2 keys")
 	o.press("Reverse…")
 	checkResponse(s, "club", "ada@example.com 1, bob@example.com")
 	o.press("Change 2 keys")
-	o.waitForText("To reverse this restore")
+	o.waitForText("To reverse this undo")
 	checkResponse(s, "club", "ada@new.example 3, bob@new.example")
 
 	o.press("Back to the history")
 	o.waitForText("by operator")
 	o.checkAccessibility()
-	o.open("o/club/history/restore?at=" + url.QueryEscape(beforeDamage.Format(time.RFC3339Nano)))
+	o.open("o/club/history/undo?to=" + url.QueryEscape(beforeDamage.Format(time.RFC3339Nano)))
 	o.keysOn(o.write("Key prefix", "user:a"), "\r") // submitting the form keeps the time's milliseconds
 	o.press("Change 1 key")
-	o.waitForText("To reverse this restore")
+	o.waitForText("To reverse this undo")
 	checkResponse(s, "club", "ada@example.com 1, bob@new.example")
 	s.Shutdown()
 }
@@ -161,9 +161,9 @@ func TestConsoleDeployments(t *testing.T) {
 	}
 	o.checkAccessibility()
 
-	deployFiles(t, s, apitypes.DeployRequest{Undo: true})
+	deployFiles(t, s, apitypes.DeployRequest{Rollback: true})
 	o.press("deployment 2")
-	o.waitForText("Undone by")
+	o.waitForText("Rolled back by")
 	o.press("Version 2 of till.lua")
 	o.waitForText("Runs with lib_money version 2")
 	s.Shutdown()

@@ -45,7 +45,7 @@ func TestClusterPage(t *testing.T) {
 		}
 	}
 	p.retry(two, `echo 'function GET() end' | station save visits -`)
-	p.run(three, "station rollback visits 1")
+	p.run(three, "station rollback visits 1 --yes")
 
 	for _, command := range []string{"station cluster members", "station status visits", "station cluster conflicts ls"} {
 		got, _, _ := strings.Cut(p.run(one, command), "\n")

@@ -112,7 +112,7 @@ func (p *project) call() {
 func (p *project) operate() {
 	for !p.sleep(100 * time.Millisecond) {
 		var a stationtest.Result
-		operation := []string{"deploy", "deploy", "undo", "backup", "restore"}[p.random.IntN(5)]
+		operation := []string{"deploy", "deploy", "rollback", "backup", "restore"}[p.random.IntN(5)]
 		if operation == "restore" && p.backup == "" {
 			operation = "backup"
 		}
@@ -120,8 +120,8 @@ func (p *project) operate() {
 		case "deploy":
 			p.newest++
 			a = p.deploy(p.release())
-		case "undo":
-			a = p.deploy(apitypes.DeployRequest{Undo: true, Force: true})
+		case "rollback":
+			a = p.deploy(apitypes.DeployRequest{Rollback: true, Force: true})
 		case "backup":
 			a = p.request(http.MethodGet, "/api/backup", "")
 			if a.Status == http.StatusOK {

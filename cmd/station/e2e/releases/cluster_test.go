@@ -92,7 +92,7 @@ func TestClusterSerializesDeployments(t *testing.T) {
 	down.Kill()
 	stationtest.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(4)) })
 	stationtest.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(5)) })
-	must(t, deploy(c.Members[1].URL, apitypes.DeployRequest{Undo: true, Message: "4"}))
+	must(t, deploy(c.Members[1].URL, apitypes.DeployRequest{Rollback: true, Message: "4"}))
 	c.AwaitAllVoting(t)
 	if got := liveRelease(t, down.URL); got != 4 {
 		t.Errorf("the station that was down runs release %d, want 4", got)

@@ -36,8 +36,8 @@ func TestClusterCommands(t *testing.T) {
 			"station deploy --yes")
 		run(i+1, "Nothing to deploy", "station deploy --yes")
 	}
-	run(0, "Deployment 5 is live. It undoes deployment 4.", "station deploy --undo --yes")
+	run(0, "Deployment 5 is live. It rolls back deployment 4.", "station rollback --yes")
 	run(1, "release1", "station pull --yes", "cat scripts/lib/m.lua") // pull waits until its station has the last deployment
-	run(1, "undone by 5", "station deployments")
+	run(1, "rolled back by 5", "station deployments")
 	run(2, "logo", "station files get shop 2.txt -")
 }

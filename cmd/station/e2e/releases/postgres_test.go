@@ -50,8 +50,8 @@ func TestStoredCodeSurvivesOnPostgres(t *testing.T) {
 	restartOneStation(t, "lease_seconds = 3600\n"+stationtest.PostgresConfig(pgtest.Database(t)))
 }
 
-// TestSuccessorUndoesStaticFiles checks that the owners and the replaced contents are in the database.
-func TestSuccessorUndoesStaticFiles(t *testing.T) {
+// TestSuccessorRollsBackStaticFiles checks that the owners and the replaced contents are in the database.
+func TestSuccessorRollsBackStaticFiles(t *testing.T) {
 	url, project := pgtest.Database(t), t.TempDir()
 	run := func(want string, lines ...string) {
 		t.Helper()
@@ -68,6 +68,6 @@ func TestSuccessorUndoesStaticFiles(t *testing.T) {
 		"mkdir -p scripts files/shop", "echo 'function GET() end' >scripts/shop.lua",
 		"echo first >files/shop/a.txt", "station deploy --yes",
 		"echo second >files/shop/a.txt", "station deploy --yes")
-	run("first", "station deploy --undo --yes", "station files get shop a.txt -")
+	run("first", "station rollback --yes", "station files get shop a.txt -")
 	run("belongs to the project", `echo 'project = "other"' >station.hcl`, "! station deploy --yes")
 }

@@ -350,7 +350,7 @@ func TestManyTenants(t *testing.T) {
 	deploy(-7)
 	each("call")
 	s.await(totals, `"count":500,"sum":-3000`)
-	short("station deploy --undo --yes")
+	short("station rollback --yes")
 	short("station undo 'salon:*' --version 2 --yes")
 	s.await(totals, `"count":500,"sum":500`)
 

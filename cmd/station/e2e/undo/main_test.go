@@ -1,4 +1,4 @@
-// Package undo_test tests undo and restore on large objects and in a cluster. It also checks random combinations of features against a
+// Package undo_test tests undo on large objects and in a cluster. It also checks random combinations of features against a
 // model (see model_test.go).
 package undo_test
 
@@ -142,7 +142,7 @@ func (o *target) awaitLive(code string) {
 	}
 }
 
-// revert previews an undo or a restore and applies the preview.
+// revert previews an undo and applies the preview.
 func (o *target) revert(format string, args ...any) (done apitypes.Reverted) {
 	o.t.Helper()
 	path := "/history/" + fmt.Sprintf(format, args...)

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// check compares the station with the model and records the current moment as a possible restore point.
+// check compares the station with the model and records the current moment as a possible target time.
 func (m *model) check() {
 	m.settle()
 	m.checkState()
@@ -33,7 +33,7 @@ func (m *model) check() {
 	m.equal("live script", source.Source, m.script.text())
 
 	m.moments = append(m.moments, moment{time.Now(), m.commits, len(m.imports), maps.Clone(m.values), maps.Clone(m.batches), m.script})
-	time.Sleep(time.Millisecond) // the resolution of a restore
+	time.Sleep(time.Millisecond) // the resolution of an undo to a time
 }
 
 // settle waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the object, so the

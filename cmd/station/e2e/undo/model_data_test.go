@@ -52,7 +52,7 @@ type change struct {
 	commit        int
 }
 
-// moment is a point in time between two steps that can be used as a restore point.
+// moment is a point in time between two steps that can be used as a target time.
 type moment struct {
 	at      time.Time
 	commits int
@@ -253,8 +253,8 @@ func (d *data) canRun(s script) bool {
 	return trial.migrate()
 }
 
-// restoredValue returns the value that a restore assigns to a key. conflict is true if the restore reports a conflict for the key instead.
-func (d *data) restoredValue(key, field string, to moment) (value any, conflict bool) {
+// valueAtTime returns the value that an undo to a time assigns to a key. conflict is true if the undo reports a conflict instead.
+func (d *data) valueAtTime(key, field string, to moment) (value any, conflict bool) {
 	current, all := d.permanent(key), d.changes(key)
 	first := slices.IndexFunc(all, func(c change) bool { return c.commit > to.commits })
 	switch {
@@ -268,7 +268,7 @@ func (d *data) restoredValue(key, field string, to moment) (value any, conflict 
 	return revertValue(all[first].Before, current, current, field), false
 }
 
-// undoneValue is like restoredValue, but for an undo. An undo reverts each run of consecutive selected changes to the key. Undoing a single
+// undoneValue is like valueAtTime, but reverts each run of consecutive selected changes to the key. Undoing a single
 // field skips the change that created the key.
 func (d *data) undoneValue(key, field string, selects func(change) bool) (value any, conflict bool) {
 	var runs []change

@@ -115,15 +115,15 @@ func (m *model) deployScript() {
 	}
 }
 
-func (m *model) undoDeployment() {
+func (m *model) rollBackDeployment() {
 	if len(m.undoable) == 0 {
 		return
 	}
 	last := len(m.undoable) - 1
 	d := m.undoable[last]
-	r := apitypes.DeployRequest{Undo: true, Force: m.oneIn(2)}
+	r := apitypes.DeployRequest{Rollback: true, Force: m.oneIn(2)}
 	if d.before == (script{}) { // the version was deleted with the object
-		m.wantCode("nothing_to_undo", http.MethodPost, "/api/deployments", r)
+		m.wantCode("nothing_to_roll_back", http.MethodPost, "/api/deployments", r)
 		return
 	}
 	if !m.deploy(r, d.before) {
@@ -135,7 +135,7 @@ func (m *model) undoDeployment() {
 	}
 }
 
-// pruneScript takes the object out of service and then undoes that deployment.
+// pruneScript takes the object out of service and then rolls back that deployment.
 func (m *model) pruneScript() {
 	if !m.canRun(m.script) { // the undo would fail its checks
 		return
@@ -151,6 +151,6 @@ func (m *model) pruneScript() {
 	}
 	m.wantCode("not_found", http.MethodPost, "/objects/"+m.object, m.randomInput())
 	// The data may have the marker of a migration that the script has dropped.
-	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Undo: true, Force: true}, nil)
+	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Rollback: true, Force: true}, nil)
 	m.newVersion()
 }

@@ -181,7 +181,7 @@ func (m *model) replayCall() {
 	m.wantCode("already_replayed", http.MethodPost, m.path("/calls"), apitypes.CallRequest{Replay: failed})
 }
 
-// scope limits an undo or a restore to some keys, or to one field.
+// scope limits an undo to some keys, or to one field.
 type scope struct{ prefix, field string }
 
 func (m *model) randomScope() scope {
@@ -227,7 +227,7 @@ func (m *model) undoChanges() {
 	}
 }
 
-// reverse runs the undo command that an undo or a restore printed, and checks that the command brings back the previous values.
+// reverse runs the undo command that an undo printed, and checks that the command brings back the previous values.
 func (m *model) reverse(done apitypes.Reverted, s scope, before values) {
 	command := "station undo " + m.object + " --request " + done.RequestID
 	if s.prefix != "" {
@@ -242,38 +242,38 @@ func (m *model) reverse(done apitypes.Reverted, s scope, before values) {
 	})
 }
 
-// restoreState restores the state to a recent moment and sometimes reverses the restore with the printed command.
-func (m *model) restoreState() {
+// undoToTime undoes all changes since a recent moment and sometimes reverses that with the printed command.
+func (m *model) undoToTime() {
 	now, s := m.moments[len(m.moments)-1], m.randomScope()
 	withCode := s == scope{} && m.oneIn(2)
 	to := pickRecent(m, m.moments)
 	if m.mayBeUncovered(to) {
 		return
 	}
-	done := m.restoreTo(to, s, withCode)
+	done := m.undoTo(to, s, withCode)
 	crossed := len(done.Migrations) > 0
 	switch {
 	case !m.oneIn(3):
 	case crossed, done.Changed > 0 && s == scope{}:
 		m.settle()
-		command := strings.Fields(done.Reverse[0]) // station restore ID --at TIME [--with-code]
+		command := strings.Fields(done.Reverse[0]) // station undo ID --to TIME [--with-code]
 		var err error
 		now.at, err = time.Parse(time.RFC3339Nano, command[4])
 		m.equal("error in "+done.Reverse[0], err, nil)
-		m.restoreTo(now, s, slices.Contains(command, "--with-code"))
+		m.undoTo(now, s, slices.Contains(command, "--with-code"))
 	case done.Changed > 0 && !withCode:
 		m.reverse(done, s, now.values)
 	}
 }
 
-func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
+func (m *model) undoTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	m.note("back to commit %d of %d, with %+v and the batches %v", to.commits, m.commits, to.script, to.batches)
-	query := "restore?at=" + to.at.UTC().Format(time.RFC3339Nano)
+	query := "undo?to=" + to.at.UTC().Format(time.RFC3339Nano)
 	if withCode {
 		query += "&with_code=true"
 	}
 	done := m.revertKeys(query, s, func(key string) (any, bool) {
-		value, conflict := m.restoredValue(key, s.field, to)
+		value, conflict := m.valueAtTime(key, s.field, to)
 		return value, conflict || s != scope{} && m.revertsMigration(key, value, func(c change) bool { return c.commit > to.commits })
 	})
 	runsAgain := false
@@ -291,7 +291,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 		m.wentLive(to.script)
 	}
 
-	// The warnings must tell the operator about every value that was not restored, especially if a migration will convert that value again.
+	// The warnings must tell the operator about every value that was not reverted, especially if a migration will convert that value again.
 	warnings := fmt.Sprint(done.Warnings)
 	for key, value := range m.values {
 		if s.field != "" || !strings.HasPrefix(key, s.prefix) || reflect.DeepEqual(value, to.values[key]) {
@@ -305,7 +305,7 @@ func (m *model) restoreTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	return done
 }
 
-// revertKeys applies an undo or a restore and checks that each key ends up as the outcome function predicts. A key that has a TTL must not
+// revertKeys applies an undo and checks that each key ends up as the outcome function predicts. A key that has a TTL must not
 // change. An operation with conflicts must be refused, and is then repeated without them if that is allowed.
 func (m *model) revertKeys(query string, s scope, outcome func(key string) (value any, conflict bool)) apitypes.Reverted {
 	var edits []edit

@@ -26,7 +26,7 @@ var dataOperations = []operation{
 	{"edit", 5, (*model).editKey},
 	{"erase", 1, (*model).eraseKeys},
 	{"undo", 6, (*model).undoChanges},
-	{"restore", 5, (*model).restoreState},
+	{"undo to a time", 5, (*model).undoToTime},
 	{"save", 3, (*model).saveScript},
 }
 
@@ -35,7 +35,7 @@ var stationOperations = []operation{
 	{"try", 5, (*model).tryCall},
 	{"replay", 2, (*model).replayCall},
 	{"deploy", 7, (*model).deployScript},
-	{"undo a deployment", 4, (*model).undoDeployment},
+	{"roll back a deployment", 4, (*model).rollBackDeployment},
 	{"prune", 1, (*model).pruneScript},
 	{"token", 4, (*model).toggleToken},
 	{"back up", 3, (*model).backUp},

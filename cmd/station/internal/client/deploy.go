@@ -28,7 +28,7 @@ func DeployCommands(find FindProject) []*cobra.Command {
 		return func(c *call) (err error) {
 			s := c.runner()
 			s.Project, err = find(c.Command)
-			if err == nil && !c.is("undo") {
+			if err == nil {
 				err = c.checkFolder(s.Project)
 			}
 			if err != nil {
@@ -38,7 +38,7 @@ func DeployCommands(find FindProject) []*cobra.Command {
 		}
 	}
 	return build(nil, deployFlags(), []command{
-		{"deploy", "scripts dry-run yes prune force undo message", inProject(deploy)},
+		{"deploy", "scripts dry-run yes prune force message", inProject(deploy)},
 		{"pull", "scripts yes", inProject(func(c *call, s *release.Runner) error { return s.Pull(c.Context()) })},
 		{"deployments", "output limit", printDeployments},
 	})
@@ -56,14 +56,15 @@ func deployFlags() *pflag.FlagSet {
 	f.BoolP("yes", "y", false, "answer yes instead of asking")
 	f.Bool("prune", false, "remove scripts and static files that were deployed earlier and are no longer in the project")
 	f.Bool("force", false, "overwrite changes made on the station, take over another project's files, or go back past a migration")
-	f.Bool("undo", false, "restore the code and static files from before the project's last deployment")
 	f.StringP("message", "m", "", "description of the deployment (default: the subject of the Git commit)")
 	f.Uint16P("limit", "n", 10, "maximum number of recent deployments to show (0 for all)")
 	return f
 }
 
 func (c *call) runner() *release.Runner {
-	return &release.Runner{Station: releaseAPI{c}, Address: c.at, Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm}
+	return &release.Runner{
+		Station: releaseAPI{c}, Address: c.at, Flags: c.targetFlags(), Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm,
+	}
 }
 
 // checkFolder returns an error if the command runs in a subfolder of a linked project. Pulling there would create a second project inside
@@ -96,16 +97,7 @@ func (a releaseAPI) PostTar(path string, archive io.Reader, result any) error {
 }
 
 func deploy(c *call, s *release.Runner) error {
-	o := release.Options{
-		DryRun:  c.is("dry-run"),
-		Prune:   c.is("prune"),
-		Force:   c.is("force"),
-		Undo:    c.is("undo"),
-		Message: c.text("message"),
-	}
-	if o.Undo && o.Prune {
-		return cli.Usage("--prune cannot be combined with --undo, which always removes the scripts that the deployment created")
-	}
+	o := release.Options{DryRun: c.is("dry-run"), Prune: c.is("prune"), Force: c.is("force"), Message: c.text("message")}
 	return s.Deploy(c.Context(), o)
 }
 
@@ -152,10 +144,5 @@ func printDeployment(c *call) error {
 		return err
 	}
 	c.runner().PrintRecord(&found.Deployment)
-	resp, err := c.open(request{path: path + "/diff"})
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close() //nolint:errcheck // read-only
-	return paintDiff(c.OutOrStdout(), resp.Body)
+	return c.showDiff(path + "/diff")
 }

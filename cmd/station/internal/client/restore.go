@@ -77,7 +77,7 @@ func restoreBackup(c *call) error {
 	printRestored(c.OutOrStdout(), result)
 	c.printRestoreNotes(result)
 	if result.Reverse != "" {
-		fmt.Fprintf(c.OutOrStdout(), "To reverse this, run:\n  %s%s\n", cli.Visible(result.Reverse, ""), c.targetFlags())
+		c.runner().PrintReverse(result.Reverse)
 	}
 	return c.reportMissing(result)
 }

@@ -14,24 +14,25 @@ import (
 // DeploymentsPath is the API path of a station's deployments.
 const DeploymentsPath = "/api/deployments"
 
-// Options holds the flags of "station deploy".
+// Options holds the flags of "station deploy" and "station rollback".
 type Options struct {
-	DryRun  bool
-	Prune   bool
-	Force   bool
-	Undo    bool
-	Message string
+	DryRun   bool
+	Prune    bool
+	Force    bool
+	Rollback bool
+	Target   uint64 // see apitypes.DeployRequest.DeploymentID
+	Message  string
 }
 
-// Deploy shows the plan for deploying the project or undoing a deployment. If the checks pass and the user confirms, it applies the plan
-// and waits for the migrations to finish.
+// Deploy shows the plan for deploying the project or rolling back a deployment. If the checks pass and the user confirms, it applies the
+// plan and waits for the migrations to finish.
 func (s *Runner) Deploy(ctx context.Context, o Options) error {
 	request, project, err := s.newRequest(ctx, o)
 	if err != nil {
 		return err
 	}
-	if o.Undo {
-		s.printf("Undo on %s", s.Address)
+	if o.Rollback {
+		s.printf("Roll back on %s", s.Address)
 	} else {
 		s.printf("Deploy to %s", s.Address)
 	}
@@ -42,8 +43,8 @@ func (s *Runner) Deploy(ctx context.Context, o Options) error {
 	if err := s.Station.Post(DeploymentsPath+"/plan", request, &p.DeployPlan); err != nil {
 		return err
 	}
-	if p.Ready && o.Undo {
-		if err := s.planRestore(p); err != nil {
+	if p.Ready && o.Rollback {
+		if err := s.planStaticRollback(p); err != nil {
 			return err
 		}
 	}
@@ -55,8 +56,8 @@ func (s *Runner) Deploy(ctx context.Context, o Options) error {
 		s.printf("Nothing to deploy: the station is up to date.")
 	case o.DryRun:
 		s.printf("This was a dry run. Nothing was changed.")
-	case o.Undo:
-		err = s.Confirm(fmt.Sprintf("Undo deployment %d?", p.Undoes))
+	case o.Rollback:
+		err = s.Confirm(fmt.Sprintf("Roll back deployment %d?", p.RollsBack))
 	default:
 		err = s.Confirm("Deploy?")
 	}
@@ -64,13 +65,18 @@ func (s *Runner) Deploy(ctx context.Context, o Options) error {
 		return err
 	}
 	request.PlanID = p.PlanID
-	return s.apply(ctx, request, p)
+	err = s.apply(ctx, request, p)
+	if o.Rollback && p.recorded > 0 {
+		s.PrintReverse(fmt.Sprintf("station rollback --deployment %d", p.recorded))
+	}
+	return err
 }
 
-// newRequest returns the request for a deployment, and the project's contents. An undo does not read the project.
+// newRequest returns the request for a deployment, and the project's contents. A rollback does not read the project.
 func (s *Runner) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
-	request := &apitypes.DeployRequest{Project: s.Project.Name, Undo: o.Undo, Prune: o.Prune, Force: o.Force, Message: o.Message}
-	if o.Undo {
+	request := &apitypes.DeployRequest{Project: s.Project.Name, Prune: o.Prune, Force: o.Force, Message: o.Message}
+	if o.Rollback {
+		request.Rollback, request.DeploymentID = true, o.Target
 		return request, &contents{}, nil
 	}
 	project, err := s.Project.read()
@@ -93,7 +99,7 @@ func (s *Runner) apply(ctx context.Context, request *apitypes.DeployRequest, p *
 		c := &p.static[i]
 		err := s.uploadStatic(c.object, c.early, p.Force)
 		if err == nil && p.action(c.object) != apitypes.DeployCreate {
-			err = s.restoreStatic(c, false) // before the switch, so that repeating an interrupted undo does not go back further
+			err = s.rollBackStatic(c, false) // before the switch, so that repeating an interrupted rollback does not go back further
 		}
 		if isMigrating(err) { // this release may be the fix for a migration that never finishes
 			c.early, c.late = nil, c.uploads()
@@ -108,8 +114,8 @@ func (s *Runner) apply(ctx context.Context, request *apitypes.DeployRequest, p *
 	migrationErr := s.awaitMigrations(ctx, p.Changes)
 	if err := s.finishFiles(p); err != nil {
 		advice := `run "station deploy" again`
-		if p.Undo {
-			advice = "deploy the earlier release from your project, because another undo would go back further"
+		if p.Rollback {
+			advice = "deploy the earlier release from your project, because another rollback would go back further"
 		}
 		return errors.Join(migrationErr, fmt.Errorf("%w\nthe scripts are live, but not all static files are; %s", err, advice))
 	}
@@ -129,13 +135,13 @@ func (s *Runner) finishFiles(p *plan) error {
 		if err := s.finishStatic(&c, p.Force); err != nil {
 			return err
 		}
-		stored += len(c.uploads()) + len(c.restore)
+		stored += len(c.uploads()) + len(c.revert)
 		deleted += len(c.remove)
 	}
 	switch {
 	case stored+deleted == 0:
-	case p.Undo:
-		s.printf("Static files: %d restored, %d deleted.", stored, deleted)
+	case p.Rollback:
+		s.printf("Static files: %d reverted, %d deleted.", stored, deleted)
 	default:
 		s.printf("Static files: %d uploaded, %d deleted.", stored, deleted)
 	}
@@ -156,8 +162,9 @@ func (s *Runner) switchScripts(request *apitypes.DeployRequest, p *plan) error {
 	switch d := done.Deployment; {
 	case d == nil:
 		return nil
-	case d.Undoes > 0:
-		s.printf("Deployment %d is live. It undoes deployment %d.", d.DeploymentID, d.Undoes)
+	case d.RollsBack > 0:
+		p.recorded = d.DeploymentID
+		s.printf("Deployment %d is live. It rolls back deployment %d.", d.DeploymentID, d.RollsBack)
 	default:
 		s.printf("Deployment %d is live.", d.DeploymentID)
 	}

@@ -18,6 +18,7 @@ type plan struct {
 	apitypes.DeployPlan
 	Options
 
+	recorded  uint64 // the number of the deployment, once the plan has been applied
 	static    []staticChange
 	manifests map[id.Object][]map[string]string // of the static files on the station and in the project
 }
@@ -55,8 +56,8 @@ func (s *Runner) printPlan(p *plan) {
 		s.printTests(p)
 	}
 	s.PrintNotes(p.Notes)
-	if p.Undo {
-		s.printf("This undo restores the code and static files from before deployment %d. It does not restore data.", p.Undoes)
+	if p.Rollback {
+		s.printf("This goes back to the code and static files from before deployment %d. It does not change data.", p.RollsBack)
 	}
 }
 
@@ -103,7 +104,7 @@ func (s *Runner) staticRows(c *staticChange) (rows []row) {
 			rows = append(rows, row{action, filepath.Join(folder, name), notes})
 		}
 	}
-	add(actionRestore, c.restore)
+	add(actionRevert, c.revert)
 	add(actionKeep, c.skip, "changed on the station")
 	add(actionDelete, c.remove)
 	return rows
@@ -187,7 +188,7 @@ func (s *Runner) printTests(p *plan) {
 	switch {
 	case p.TestsPassed+p.TestsFailed+p.TestsSkipped > 0:
 		s.printf("%s.", strings.Join(counts, ", "))
-	case p.Ready && !p.Undo:
+	case p.Ready && !p.Rollback:
 		s.printf("All scripts load. There are no tests.")
 	}
 }
@@ -212,8 +213,8 @@ func (p *plan) refusal() error {
 	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.Owners) > 0 }):
 		return errors.New("this would change another project's files, so nothing was changed\n" +
 			`rename your files, correct the "project" setting in station.hcl, or add --force to transfer ownership`)
-	case len(p.Conflicts) > 0 && p.Undo:
-		return errors.New(conflicts + ", so nothing was undone\nadd --force to overwrite the changes")
+	case len(p.Conflicts) > 0 && p.Rollback:
+		return errors.New(conflicts + ", so nothing was rolled back\nadd --force to overwrite the changes")
 	case slices.ContainsFunc(p.Conflicts, func(c apitypes.DeployConflict) bool { return len(c.OlderModules) > 0 }):
 		return errors.New(conflicts + ", so nothing was deployed\n" +
 			`"station pull" cannot fetch older modules; revert them in your project to keep a rollback, or add --force to overwrite it`)

@@ -19,15 +19,15 @@ func Cells(d *apitypes.Deployment) []string {
 	}
 }
 
-// status describes a deployment that is unfinished, was undone, or undoes another. It returns "" for any other deployment.
+// status describes a deployment that is unfinished, was rolled back, or rolls back another. It returns "" for any other.
 func status(d *apitypes.Deployment) string {
 	switch {
 	case d.Unfinished:
 		return "unfinished"
-	case d.UndoneBy > 0:
-		return fmt.Sprintf("undone by %d", d.UndoneBy)
-	case d.Undoes > 0:
-		return fmt.Sprintf("undoes %d", d.Undoes)
+	case d.RolledBackBy > 0:
+		return fmt.Sprintf("rolled back by %d", d.RolledBackBy)
+	case d.RollsBack > 0:
+		return fmt.Sprintf("rolls back %d", d.RollsBack)
 	}
 	return ""
 }

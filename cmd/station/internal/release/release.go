@@ -1,4 +1,4 @@
-// Package release implements "station deploy", "station pull" and "station deployments".
+// Package release implements "station deploy", "station rollback", "station pull" and "station deployments".
 //
 // The station plans, checks and applies a release (see framework/deploy). This package reads the project, shows the plan, uploads static
 // files and monitors migrations. It treats the station's responses as untrusted: it escapes the text that it prints and validates the paths
@@ -26,6 +26,7 @@ type Station interface {
 type Runner struct {
 	Station Station
 	Address string // the station's address, for messages
+	Flags   string // the flags that select this station in a suggested command, each after a space
 	Project Project
 
 	Out io.Writer
@@ -40,6 +41,16 @@ func (s *Runner) printf(format string, args ...any) {
 	fmt.Fprintln(s.Out, cli.Visible(fmt.Sprintf(format, args...), "\n"))
 }
 
+// PrintReverse prints the commands that reverse an operation, if there are any.
+func (s *Runner) PrintReverse(commands ...string) {
+	if len(commands) > 0 {
+		s.printf("To reverse this, run:")
+	}
+	for _, command := range commands {
+		s.printf("  %s%s", command, s.Flags)
+	}
+}
+
 // row is a line of a plan: an action, the file that it applies to, and optional notes.
 type row struct {
 	action string
@@ -49,10 +60,10 @@ type row struct {
 
 // Actions besides those of apitypes.DeployChange.
 const (
-	actionUpload  = "upload"
-	actionDelete  = "delete"
-	actionRestore = "restore"
-	actionKeep    = "keep"
+	actionUpload = "upload"
+	actionDelete = "delete"
+	actionRevert = "revert"
+	actionKeep   = "keep"
 )
 
 var actionColors = map[string]string{
@@ -61,7 +72,7 @@ var actionColors = map[string]string{
 	apitypes.DeployRelink: cli.Cyan,
 	apitypes.DeployPrune:  cli.Red,
 	actionUpload:          cli.Green,
-	actionRestore:         cli.Green,
+	actionRevert:          cli.Green,
 	actionDelete:          cli.Red,
 }
 

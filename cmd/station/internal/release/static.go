@@ -122,9 +122,9 @@ type staticChange struct {
 	late   []staticFile // uploaded afterwards
 	remove []string     // deleted last
 
-	// Only for an undo.
-	pending *apitypes.StaticChange // nil once the files are restored
-	restore []string
+	// Only for a rollback.
+	pending *apitypes.StaticChange // nil once the files are reverted
+	revert  []string
 	skip    []string
 }
 
@@ -258,7 +258,7 @@ func writeTar(w io.Writer, files []staticFile, progress io.Writer) error {
 
 // finishStatic makes the static file changes that must wait until the new scripts are live.
 func (s *Runner) finishStatic(c *staticChange, force bool) error {
-	if err := s.restoreStatic(c, false); err != nil {
+	if err := s.rollBackStatic(c, false); err != nil {
 		return err
 	}
 	if err := s.uploadStatic(c.object, c.late, force); err != nil {

@@ -3,7 +3,7 @@ import { html, useEffect, useRef, useState } from '../lib/preact.js';
 import { pageOf, params, setParams } from './route.js';
 import { Failure, Loading, own, toast, useIsMounted } from './ui.js';
 import { idOf, parseError, withoutLocation } from './format.js';
-import { embeddedIn, undo, useSource } from './source.js';
+import { embeddedIn, rollBackSave, useSource } from './source.js';
 import { lineIn, useLineErrors } from './lineerrors.js';
 import { movedLines } from './compare.js';
 import { Tests, useCheck } from './check.js';
@@ -178,10 +178,10 @@ async function saveAndTest({ id, source, check, message, isMounted, onSaved }) {
   }
   onSaved();
   const back = async () => {
-    await undo(id, done);
+    await rollBackSave(id, done);
     toast(`Version ${done.before} is live again. Your changes were kept as a draft.`);
   };
-  toast(done.message, done.before ? { action: 'Undo', run: back } : {});
+  toast(done.message, done.before ? { action: 'Roll back', run: back } : {});
   check.check(done.sent).then(tests => tests?.test_count === 0 && check.close());
   return true;
 }

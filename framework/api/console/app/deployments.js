@@ -55,9 +55,9 @@ const Row = ({ d, isChosen }) =>
   html`<li>
     <a href=${linkTo(d.deployment_id)} aria-current=${isChosen ? 'true' : null}>
       <b>${d.deployment_id}</b>
-      <span>${d.message || (d.undoes ? `Undo of deployment ${d.undoes}` : 'No message')}</span>
+      <span>${d.message || (d.rolls_back ? `Rollback of deployment ${d.rolls_back}` : 'No message')}</span>
       <small>
-        ${d.project && d.project + ', '}${d.unfinished ? 'unfinished, ' : d.undone_by && 'undone, '}
+        ${d.project && d.project + ', '}${d.unfinished ? 'unfinished, ' : d.rolled_back_by && 'rolled back, '}
         <${Time} t=${d.timestamp} /> by ${d.author}
       </small>
     </a>
@@ -81,7 +81,8 @@ function Details({ number, listed }) {
         ${d.project && html`<dt>Project</dt><dd>${d.project}</dd>`}
         <dt>Author</dt><dd>${d.author}</dd>
         <dt>Time</dt><dd>${new Date(d.timestamp).toLocaleString()}</dd>
-        ${d.commit && html`<dt>Commit</dt><dd>${d.commit}</dd>`} ${other('Undoes', d.undoes)} ${other('Undone by', d.undone_by)}
+        ${d.commit && html`<dt>Commit</dt><dd>${d.commit}</dd>`} ${other('Rolls back', d.rolls_back)}
+        ${other('Rolled back by', d.rolled_back_by)}
         ${withStatic && html`<dt>Static files</dt><dd>changed in ${withStatic}</dd>`}
       </dl>
       <table class="list">

@@ -30,7 +30,7 @@ export default [
 ["state.get","(key, default?)","Returns the value of a key, or `default` if the key does not exist."],
 ["state.set","(key, value, options?)","Sets a key to any JSON value; nil deletes the key. The key expires after `ttl` seconds, or is permanent if you omit the options."],
 ["state.delete","(key)","Deletes a key, if it exists."],
-["state.erase","(key)","Deletes a key and its history, so that undo and restore cannot bring the value back."],
+["state.erase","(key)","Deletes a key and its history, so that an undo cannot bring the value back."],
 ["state.incr","(key, n?, options?)","Adds `n` (default 1) to a key's value and returns the sum. A missing key counts as 0. `ttl` applies only if the key is new."],
 ["state.update","(key, fn)","Sets a key to `fn(value)` and returns the new value; nil deletes the key."],
 ["state.ttl","(key)","Returns the seconds until a key expires, or nil if the key is permanent or does not exist."],

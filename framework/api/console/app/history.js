@@ -88,7 +88,7 @@ function Changes({ id }) {
         onInput=${event => setParams({ prefix: event.target.value, key: null })} autocapitalize="none" spellcheck="false" />
       ${Object.entries(labels).map(chip)}
       <span class="grow" />
-      ${can('write') && html`<a class="button" href="${pageOf.object(id, 'history')}/restore">Restore an earlier state…</a>`}
+      ${can('write') && html`<a class="button" href=${pageOf.undo(id, {})}>Undo to an earlier time…</a>`}
     </div>
     <div class="scroll">
       ${page.error && html`<${Failure} error=${page.error} reload=${page.reload} />`}
@@ -105,5 +105,4 @@ function Changes({ id }) {
   </div>`;
 }
 
-export const History = ({ id, rest }) =>
-  rest === 'undo' || rest === 'restore' ? html`<${Revert} key=${rest} id=${id} kind=${rest} />` : html`<${Changes} id=${id} />`;
+export const History = ({ id, rest }) => (rest === 'undo' ? html`<${Revert} id=${id} />` : html`<${Changes} id=${id} />`);

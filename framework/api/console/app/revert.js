@@ -1,4 +1,4 @@
-// Previews an undo or a restore as a diff, and applies it or offers alternatives. The selection is kept in the URL.
+// Previews an undo as a diff, and applies it or offers alternatives. The selection is kept in the URL.
 import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
 import { apiFetch, object, query, send } from './api.js';
 import { Differences } from './change.js';
@@ -8,11 +8,8 @@ import { go, pageOf, params } from './route.js';
 import { can } from './session.js';
 import { Empty, Failure, Loading, useLoad } from './ui.js';
 
-// The URL parameters of each kind have the same names and formats as in the API.
-const parameters = {
-  undo: ['request_id', 'version', 'prefix', 'field', 'since', 'until', 'skip_conflicts', 'force'],
-  restore: ['at', 'prefix', 'field', 'with_code', 'skip_conflicts', 'force'],
-};
+// The URL parameters have the same names and formats as in the API.
+const parameters = ['request_id', 'version', 'to', 'with_code', 'prefix', 'field', 'since', 'until', 'skip_conflicts', 'force'];
 const repeatable = ['request_id', 'prefix'];
 
 // localTime formats a time for a datetime-local field, which has no time zone.
@@ -22,7 +19,7 @@ function localTime(text) {
 }
 
 // Narrow is the form for the selection. A preview scans the whole history, so the form does not submit as the user types.
-function Narrow({ kind, selection, onEdit, onSubmit }) {
+function Narrow({ selection, onEdit, onSubmit }) {
   const form = useRef();
   useLayoutEffect(() => form.current.reset(), [query(selection)]); // links change the selection too
   const submit = event => {
@@ -41,15 +38,15 @@ function Narrow({ kind, selection, onEdit, onSubmit }) {
     </label>`;
   const time = (name, label) =>
     html`<label class="field">${label}
-      <input name=${name} type="datetime-local" step="1" required=${name === 'at'} defaultValue=${localTime(selection[name])} />
+      <input name=${name} type="datetime-local" step="1" required=${name === 'to'} defaultValue=${localTime(selection[name])} />
     </label>`;
   const checkbox = (name, label) =>
     html`<label class="row"><input name=${name} type="checkbox" defaultChecked=${selection[name] === 'true'} />${label}</label>`;
   return html`<form ref=${form} onInput=${onEdit} onSubmit=${submit}>
-    ${kind === 'restore' && time('at', 'Your local time')}
+    ${isByTime(selection) && time('to', 'Your local time')}
     ${[...selection.prefix, ''].map((prefix, i) => text('prefix', i ? 'Or prefix' : 'Key prefix', prefix))} ${text('field', 'Field')}
     ${selection.version && html`${time('since', 'Since')}${time('until', 'Until')}`}
-    ${kind === 'restore' && can('deploy') && checkbox('with_code', 'Roll back the script')}
+    ${isByTime(selection) && can('deploy') && checkbox('with_code', 'Roll back the script')}
     ${checkbox('skip_conflicts', 'Skip conflicts')}
     ${selection.force && checkbox('force', 'Revert despite messages and migrations')}
     <button>Preview</button>
@@ -86,15 +83,15 @@ const Alternatives = ({ id, plan }) =>
   );
 
 // Result reports what was done, which can differ from the preview.
-function Result({ id, kind, prefix, done }) {
+function Result({ id, prefix, done }) {
   const heading = useRef();
   useEffect(() => heading.current.focus(), []); // the button was removed
-  const fields = done.reverse_at ? { at: done.reverse_at } : { request_id: done.request_id, prefix };
-  const reversal = pageOf.object(id, `history/${done.reverse_at ? 'restore' : 'undo'}?${query(fields)}`);
+  const fields = done.reverse_to ? { to: done.reverse_to } : { request_id: done.request_id, prefix };
+  const reversal = pageOf.undo(id, fields);
   return html`<h2 ref=${heading} tabindex="-1">${done.message}</h2>
     <${Warnings} plan=${done} />
     ${done.notes?.map(note => html`<p class=${note.warning ? 'banner' : ''}>${note.message}</p>`)}
-    ${done.reverse.length > 0 && html`<p>To reverse this ${kind}, run:</p><pre>${done.reverse.join('\n')}</pre>`}
+    ${done.reverse.length > 0 && html`<p>To reverse this undo, run:</p><pre>${done.reverse.join('\n')}</pre>`}
     <div class="row">
       <a class="button" href=${pageOf.object(id, 'history')}>Back to the history</a>
       ${done.reverse.length > 0 && !done.new_version_id && html`<a class="button" href=${reversal}>Reverse…</a>`}
@@ -103,8 +100,8 @@ function Result({ id, kind, prefix, done }) {
 }
 
 // Preview shows the plan for one selection.
-function Preview({ id, kind, selection, onDone }) {
-  const url = fields => object(id, '/history/' + kind, { ...selection, ...fields });
+function Preview({ id, selection, onDone }) {
+  const url = fields => object(id, '/history/undo', { ...selection, ...fields });
   const [at, setAt] = useState({ cursors: [] }); // all pages use the preview of the first page
   const [plan, error, reload] = useLoad(() => apiFetch(url({ preview: at.preview, cursor: at.cursors.at(-1) })), [at]);
   const [attempt, setAttempt] = useState({}); // { isRunning, error }
@@ -121,7 +118,7 @@ function Preview({ id, kind, selection, onDone }) {
     });
   };
   const hasWork = !plan.refused && (plan.changed > 0 || plan.code_version || plan.migrations?.length > 0);
-  const refusal = `This ${kind} is refused because of ${conflictsTitle(plan)}. Nothing was changed. You can try one of these instead:`;
+  const refusal = `This undo is refused because of ${conflictsTitle(plan)}. Nothing was changed. You can try one of these instead:`;
   const status = plan.refused ? refusal : hasWork ? 'This is a preview.' : 'There is nothing to change.';
   const changes = count(plan.changed, 'key') + (plan.deleted ? ` (${number(plan.deleted)} deleted)` : '');
   const label = plan.code_version ? `Roll back to version ${plan.code_version} and change ${changes}` : `Change ${changes}`;
@@ -137,15 +134,18 @@ function Preview({ id, kind, selection, onDone }) {
     <${Pages} cursors=${at.cursors} next=${plan.next_cursor} onMove=${cursors => setAt({ cursors, preview: plan.preview })} />`;
 }
 
-function titleOf(kind, { version, request_id: requests }) {
-  if (kind === 'restore') return 'Restore the state of an earlier time';
+const isByTime = selection => !selection.version && selection.request_id.length === 0;
+
+function titleOf(selection) {
+  const { version, request_id: requests } = selection;
+  if (isByTime(selection)) return 'Undo all changes since a time';
   return version ? `Undo the changes of version ${version}` : `Undo the changes of request ${requests.join(' and ')}`;
 }
 
-// Revert is the page for an undo or a restore. kind is 'undo' or 'restore'.
-export function Revert({ id, kind }) {
+// Revert is the page for an undo. Without a request or a version, it asks for the time to go back to.
+export function Revert({ id }) {
   const valueOf = name => (repeatable.includes(name) ? params.value.getAll(name) : params.value.get(name) || undefined);
-  const selection = Object.fromEntries(parameters[kind].map(name => [name, valueOf(name)]));
+  const selection = Object.fromEntries(parameters.map(name => [name, valueOf(name)]));
   const wanted = query(selection);
   const [round, setRound] = useState(0); // submitting the same selection previews it again
   const [isEdited, setEdited] = useState(false); // hides the preview, which no longer matches the form
@@ -157,15 +157,15 @@ export function Revert({ id, kind }) {
   };
   const onDone = done => setResult({ wanted, done });
   if (result.wanted === wanted)
-    return html`<div class="revert scroll"><${Result} id=${id} kind=${kind} prefix=${selection.prefix} done=${result.done} /></div>`;
+    return html`<div class="revert scroll"><${Result} id=${id} prefix=${selection.prefix} done=${result.done} /></div>`;
   return html`<div class="revert scroll">
-    <h2>${titleOf(kind, selection)}</h2>
-    <${Narrow} kind=${kind} selection=${selection}
+    <h2>${titleOf(selection)}</h2>
+    <${Narrow} selection=${selection}
       onEdit=${() => setEdited(true)} onSubmit=${narrow} />
     ${
       !isEdited &&
-      (selection.at || selection.version || selection.request_id?.length > 0) &&
-      html`<${Preview} key="${round} ${wanted}" id=${id} kind=${kind} selection=${selection} onDone=${onDone} />`
+      (selection.to || !isByTime(selection)) &&
+      html`<${Preview} key="${round} ${wanted}" id=${id} selection=${selection} onDone=${onDone} />`
     }
   </div>`;
 }

@@ -33,7 +33,7 @@ const isSame = (draft, live) =>
 //   write(text, file)  edits the script or an embedded file
 //   discard()          drops the draft and returns a function that restores it
 //   rebase()           bases the draft on the latest version
-//   save(message)      returns the response, plus the data that undo needs
+//   save(message)      returns the response, plus the data that rollBackSave needs
 export function useSource({ id, path, isNew }) {
   const version = versionOf(id);
   const [live, setLive] = useState(isNew ? emptySource : null);
@@ -132,7 +132,7 @@ async function changeCode(send, label) {
   return done;
 }
 
-// rollBack restores an earlier version if the current ETag matches tag. It returns the response and the new ETag.
+// rollBack goes back to an earlier version if the current ETag matches tag. It returns the response and the new ETag.
 export async function rollBack(id, version, tag) {
   const send = force =>
     fetchWithTag(object(id, '/rollback'), jsonOptions('POST', { version_id: version, force }, { 'If-Match': tag }));
@@ -140,8 +140,8 @@ export async function rollBack(id, version, tag) {
   return { ...done.body, tag: done.tag };
 }
 
-// undo reverts a save and restores its draft.
-export async function undo(id, { before, sent, tag }) {
+// rollBackSave reverts a save and brings back its draft.
+export async function rollBackSave(id, { before, sent, tag }) {
   const done = await rollBack(id, before, tag);
   saveDraft(id, { ...sent, ...drafts.value[id], hash: JSON.parse(done.tag) });
 }

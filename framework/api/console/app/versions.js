@@ -57,7 +57,7 @@ export function Versions({ id, path, rest, meta }) {
         <span>${since && isOld ? `Changes since version ${chosen}` : ownTitle}</span><span class="grow" />
         ${isOld && html`<button class="plain" aria-pressed=${since} onClick=${() => setSince(!since)}>Compare with live</button>`}
         ${canUndo && html`<a class="button" href=${pageOf.undo(id, { version: chosen })}>Undo its data changes…</a>`}
-        ${canRollBack && html`<button onClick=${() => restore(id, chosen, list[0])}>Roll back to version ${chosen}</button>`}
+        ${canRollBack && html`<button onClick=${() => rollBackTo(id, chosen, list[0])}>Roll back to version ${chosen}</button>`}
       </div>
       <${Modules} used=${list.find(v => v.version_id === chosen)?.modules} />
       <${Between} key=${pair.join()} id=${id} path=${path} pair=${pair} />
@@ -88,11 +88,11 @@ function Between({ id, path, pair: [from, to] }) {
   return html`<${Changes} path=${path} from=${texts[0]} to=${texts[1]} />`;
 }
 
-async function restore(id, version, newest) {
+async function rollBackTo(id, version, newest) {
   try {
     const done = await rollBack(id, version, `"${newest.hash}"`);
-    const undo = async () => toast((await rollBack(id, newest.version_id, done.tag)).message);
-    toast(done.message, done.unchanged ? {} : { action: 'Undo', run: undo });
+    const reverse = async () => toast((await rollBack(id, newest.version_id, done.tag)).message);
+    toast(done.message, done.unchanged ? {} : { action: 'Reverse', run: reverse });
   } catch (error) {
     toast(error.message, { isError: true });
   }

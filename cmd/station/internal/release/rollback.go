@@ -19,8 +19,8 @@ func (p *plan) action(object id.Object) string {
 	return p.Changes[i].Action
 }
 
-// planRestore adds the static files of an undo to its plan. It fails if the station lacks any of their contents.
-func (s *Runner) planRestore(p *plan) error {
+// planStaticRollback adds the static files of a rollback to its plan. It fails if the station lacks any of their contents.
+func (s *Runner) planStaticRollback(p *plan) error {
 	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
 		manifests := p.Static[object]
 		c := staticChange{object: object, pending: &manifests}
@@ -29,12 +29,12 @@ func (s *Runner) planRestore(p *plan) error {
 		case action == apitypes.DeployPrune || manifests.Before == manifests.After:
 			continue
 		default:
-			err := s.restoreStatic(&c, true)
+			err := s.rollBackStatic(&c, true)
 			if cli.ExitCode(err) == cli.NotFound { // the object has been deleted
 				continue
 			}
 			if err != nil {
-				return fmt.Errorf("%w\nnothing was undone", err)
+				return fmt.Errorf("%w\nnothing was rolled back", err)
 			}
 		}
 		p.static = append(p.static, c)
@@ -42,27 +42,27 @@ func (s *Runner) planRestore(p *plan) error {
 	return nil
 }
 
-// restoreStatic carries out c.pending, if it is set, and notes the affected files in c.
-func (s *Runner) restoreStatic(c *staticChange, dryRun bool) error {
+// rollBackStatic carries out c.pending, if it is set, and notes the affected files in c.
+func (s *Runner) rollBackStatic(c *staticChange, dryRun bool) error {
 	if c.pending == nil {
 		return nil
 	}
-	request := apitypes.RestoreStaticRequest{Before: c.pending.Before, After: c.pending.After, DryRun: dryRun}
-	var done apitypes.StaticRestored
-	if err := s.Station.Post(staticPath(c.object)+"/restore", request, &done); err != nil {
-		return fmt.Errorf("cannot restore the static files of %s: %w", c.object, err)
+	request := apitypes.RollbackStaticRequest{Before: c.pending.Before, After: c.pending.After, DryRun: dryRun}
+	var done apitypes.StaticRolledBack
+	if err := s.Station.Post(staticPath(c.object)+"/rollback", request, &done); err != nil {
+		return fmt.Errorf("cannot roll back the static files of %s: %w", c.object, err)
 	}
-	c.restore, c.skip, c.remove = done.Restored, done.Skipped, done.Obsolete
+	c.revert, c.skip, c.remove = done.Reverted, done.Skipped, done.Obsolete
 	if !dryRun {
 		c.pending = nil
 	}
 	return nil
 }
 
-// storeManifests sends each object the manifests that a later undo needs. The object then deletes the contents of older releases.
+// storeManifests sends each object the manifests that a later rollback needs. The object then deletes the contents of older releases.
 func (s *Runner) storeManifests(p *plan) error {
 	for _, object := range slices.Sorted(maps.Keys(p.Static)) {
-		if p.Undo || p.action(object) == apitypes.DeployPrune {
+		if p.Rollback || p.action(object) == apitypes.DeployPrune {
 			continue
 		}
 		request := apitypes.ManifestsRequest{Manifests: p.manifests[object]}
