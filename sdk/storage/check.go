@@ -172,7 +172,7 @@ func CheckFormat(place string, stored, supported uint64) error {
 	advice := "Upgrade the station."
 	if stored < supported {
 		advice = `To move the data, start the release that wrote it and run "station backup create". ` +
-			`Then start this release on empty storage and run "station backup restore" (see "station docs backup").`
+			`Then start this release on empty storage and run "station restore --from FILE" (see "station docs backup").`
 	}
 	return errs.New(errs.Invalid, "", "The %s uses format %d, but this release supports only format %d. %s",
 		place, stored, supported, advice)
