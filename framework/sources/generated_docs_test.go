@@ -18,6 +18,5 @@ func TestGeneratedDocs(t *testing.T) {
 		{"Data that one test and its calls write, upload and log", docstest.Size(scripttest.MaxWritten), "The test fails"},
 		{"Concurrent dry runs", "Half the number of CPUs", "Further requests wait"}, // maxDryRuns depends on the machine
 		{"Concurrent exports", docstest.Count(MaxExports), "`busy` (429)"},
-		{"Concurrent imports", docstest.Count(MaxImports), "`busy` (429)"},
 	})
 }
