@@ -99,7 +99,7 @@ var slowScripts = strings.Fields(`
 	attach backup_copy backup_deleted backup_failures backup_modules backup_renumber backup_schedule backup_scriptless basics_counter
 	basics_gallery basics_profile broken_release bundled calculator carried check deploy_guard deploy_host_withheld deploy_hotfixes
 	deploy_migration deploy_owners deploy_owners_moved deploy_owners_pruned deploy_static deploy_static_pruned deploy_story
-	docs embed exported failedjobs follow history_limits init instances_changes instances_full
+	docs embed exported failedjobs follow history_limits init instances_changes instances_full instances_restore
 	instances_guard instances_repair instances_reuse instances_undo_migration jobs limits live loglimit logs loss loss_records loss_writes
 	mail memory messages messages_pruned messages_restored modules modules_save moved night options queries remote remote_logout
 	replay_once requests restored rollback rollback_restored rollback_static saves stored stored_code swap tests tokens twins undo

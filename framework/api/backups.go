@@ -56,12 +56,13 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 
 func toBackup(b *schedule.Backup) apitypes.Backup {
 	return apitypes.Backup{
-		BackupID:  b.ID,
-		Timestamp: apitypes.Time(b.Time),
-		Size:      b.Size,
-		State:     string(b.State),
-		Foreign:   b.Foreign,
-		Replaced:  schedule.IsReplaced(b.ID),
+		BackupID:     b.ID,
+		Timestamp:    apitypes.Time(b.Time),
+		Size:         b.Size,
+		State:        string(b.State),
+		Foreign:      b.Foreign,
+		Inconsistent: b.Inconsistent,
+		Replaced:     schedule.IsReplaced(b.ID),
 	}
 }
 

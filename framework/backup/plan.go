@@ -155,23 +155,28 @@ func (r *restore) takeOver() error {
 // planDeletions returns the objects that the backup records as absent but that exist, instances first. It includes the instances that
 // cannot outlive those objects, so that they are saved too. It adds them all to r.targets.
 func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject, err error) {
-	found := map[id.Object]bool{}
-	for todo := r.backup.Absent; len(todo) > 0; todo = todo[1:] {
-		object := todo[0]
+	var todo []id.Object
+	for _, object := range r.backup.Absent {
 		exists, err := r.Sources.Archives.Exists(ctx, object)
 		if err != nil {
 			return nil, err
 		}
-		if !exists || found[object] || r.targets[object] {
+		if exists {
+			todo = append(todo, object)
+		}
+	}
+	found := map[id.Object]bool{}
+	for ; len(todo) > 0; todo = todo[1:] {
+		if found[todo[0]] || r.targets[todo[0]] {
 			continue
 		}
-		found[object] = true
-		for _, prefix := range r.dependents(object) {
-			for name, err := range r.Sources.Archives.Instances(ctx, prefix) {
+		found[todo[0]] = true
+		for _, prefix := range r.dependents(todo[0]) {
+			for info, err := range r.Sources.Archives.Stored(ctx, prefix) {
 				if err != nil {
 					return nil, err
 				}
-				todo = append(todo, name)
+				todo = append(todo, info.Object)
 			}
 		}
 	}
@@ -200,7 +205,10 @@ func (r *restore) dependents(object id.Object) (prefixes []string) {
 }
 
 func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, err error) {
-	p = RestoredObject{ID: cmp.Or(r.As, item.ID), Removed: item.Removed}
+	p = RestoredObject{ID: cmp.Or(r.As, item.ID), Removed: item.Removed, Deleted: r.exports[section{objectsFolder, item.ID}].Remnant}
+	if p.Deleted && r.Only == instance.Selector(item.ID) && !r.backup.Replaced {
+		return p, errs.New(errs.NotFound, "", "The instance %q had been deleted before this backup. Restore an older backup.", item.ID)
+	}
 	p.Replaced, err = r.Sources.Archives.Exists(ctx, p.ID)
 	if err != nil {
 		return p, err
@@ -270,11 +278,11 @@ func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]
 
 // warnOfMessages adds a warning if the restore cannot promise that each message is applied exactly once.
 func (r *restore) warnOfMessages(ctx context.Context) {
-	if r.Only == "" && len(r.backup.Failed) == 0 && !slices.ContainsFunc(r.plan.Objects, isReplaced) {
+	if r.Only == "" && len(r.backup.Failed) == 0 && !r.backup.Inconsistent && !slices.ContainsFunc(r.plan.Objects, isReplaced) {
 		return
 	}
 	for i, p := range r.plan.Objects {
-		uses := !p.Deleted && r.exports[section{objectsFolder, r.items[i].ID}].Messages
+		uses := i < len(r.items) && r.exports[section{objectsFolder, r.items[i].ID}].Messages
 		if !uses && (p.Replaced || p.ID.IsInstance()) {
 			uses, _ = r.Sources.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
 		}

@@ -70,6 +70,7 @@ func (r *restore) saveReplaced(ctx context.Context, unfrozen map[id.Station]erro
 	var lacks *Failure
 	r.done.Saved, err = r.SaveReplaced(ctx, func(w io.Writer) (Manifest, error) {
 		c := r.newCreation(ctx, w, cmp.Or(instance.Selector(r.As), r.Only))
+		c.manifest.Replaced = true
 		if err := r.writeReplaced(ctx, c, unfrozen); err != nil {
 			return Manifest{}, err
 		}

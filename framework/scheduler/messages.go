@@ -35,6 +35,10 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 	b := &batch{Sender: object, Receiver: j.Delivery.Queue.Receiver(object)}
 	var result outcome
 	s.batches.run(ctx, b.Receiver, func() { result = s.runBatch(ctx, j, b) })
+	// A backup that lacks the effect of the messages must find them in the outbox.
+	if result.Applied > 0 && !s.Courier.mayPass(ctx, b.Receiver, b.Sender) {
+		result = outcome{}
+	}
 	if ctx.Err() != nil { // the station is stopping, which does not use up an attempt
 		result.Error = ""
 	}
@@ -128,6 +132,9 @@ func (s *Scheduler) runBatch(ctx context.Context, j *jobs.Job, b *batch) outcome
 	b.Messages, refusal = firstMessages(state, j, s.Kernel.Now())
 	if len(b.Messages) == 0 {
 		return outcome{Error: refusal, permanent: true}
+	}
+	if !s.Courier.mayPass(ctx, b.Sender, b.Receiver) { // a backup that lacks the messages must also lack their effect
+		return outcome{}
 	}
 	release, ok := s.isolate(ctx, j)
 	if !ok {

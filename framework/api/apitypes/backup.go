@@ -29,7 +29,7 @@ type RestoreResult struct {
 type RestoredObject struct {
 	ObjectID      id.Object    `json:"object_id"`
 	Replaced      bool         `json:"replaced"`                // an object with this ID existed
-	Deleted       bool         `json:"deleted,omitzero"`        // the object is deleted, because the restore that is being reversed created it
+	Deleted       bool         `json:"deleted,omitzero"`        // the object does not exist afterward, as at the time of the backup
 	Removed       bool         `json:"removed,omitzero"`        // the object has no script file, as in the backup
 	WithheldHosts []string     `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
 	RenumberedBy  uint64       `json:"renumbered_by,omitzero"`  // amount added to the version numbers

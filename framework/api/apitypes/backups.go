@@ -17,6 +17,8 @@ type Backup struct {
 	State     string `json:"state"`     // good, degraded, incomplete or damaged
 	Foreign   bool   `json:"foreign"`   // made by another station or before this station lost its data
 	Replaced  bool   `json:"replaced"`  // holds what a restore replaced; is kept in the data folder for seven days, and is never the latest
+
+	Inconsistent bool `json:"inconsistent"` // a restore can lose or repeat messages between objects
 }
 
 // BackupStatus describes the scheduled backups. Only Scheduled is present if no station has backup settings.

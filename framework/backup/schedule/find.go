@@ -42,7 +42,8 @@ func (s *Scheduler) Find(ctx context.Context, backups []Backup, wanted ...instan
 				`Cannot tell which objects the backup %s has: %s Run "station backup ls", and select a backup by ID.`, b.ID, describe(err))
 		}
 		for _, only := range wanted {
-			if found[only] == "" && slices.ContainsFunc(manifest.Objects, func(item backup.Item) bool { return only.Has(item.ID) }) {
+			has := func(item backup.Item) bool { return only.Has(item.ID) && !item.Remnant }
+			if found[only] == "" && slices.ContainsFunc(manifest.Objects, has) {
 				found[only] = b.ID
 			}
 		}

@@ -35,7 +35,7 @@ const (
 )
 
 var (
-	backupName  = regexp.MustCompile(`^` + nameStem + `(?:-(incomplete|degraded))?\.tar$`)
+	backupName  = regexp.MustCompile(`^` + nameStem + `(?:-(incomplete|degraded))?(-inconsistent)?\.tar$`)
 	partialName = regexp.MustCompile(`^\.?` + nameStem + `\.partial(\.\d+\.tmp)?$`) // includes the temporary files of folder.WriteFile
 )
 
@@ -63,7 +63,7 @@ func (f *localFolder) list(context.Context) (backups []Backup, err error) {
 		if err != nil {
 			return nil, err
 		}
-		b := Backup{ID: entry.Name(), Time: started, Size: info.Size(), State: Good, Series: match[2]}
+		b := Backup{ID: entry.Name(), Time: started, Size: info.Size(), State: Good, Series: match[2], Inconsistent: match[4] != ""}
 		if match[3] != "" {
 			b.State = State(match[3])
 		}
@@ -91,7 +91,7 @@ func (f *localFolder) save(ctx context.Context, series string, write source) err
 // create writes a backup, and returns its file name. Call room first.
 func (f *localFolder) create(ctx context.Context, series string, write source) (string, error) {
 	stem := filepath.Join(f.path, "station-"+time.Now().UTC().Format(timeInName)+"-"+series)
-	var state State
+	var m backup.Manifest
 	err := folder.WriteFile(stem+".partial", 0o600, func(file io.Writer) (err error) {
 		w := bufio.NewWriterSize(writerFunc(func(p []byte) (int, error) {
 			if room, err := f.usable(ctx); err != nil || room < int64(len(p)) {
@@ -99,7 +99,7 @@ func (f *localFolder) create(ctx context.Context, series string, write source) (
 			}
 			return file.Write(p)
 		}), writeSize)
-		if _, state, err = write(w); err != nil {
+		if m, err = write(w); err != nil {
 			return err
 		}
 		return w.Flush()
@@ -107,11 +107,14 @@ func (f *localFolder) create(ctx context.Context, series string, write source) (
 	if err != nil {
 		return "", err
 	}
-	path := stem + ".tar"
-	if state != Good {
-		path = stem + "-" + string(state) + ".tar"
+	name := stem
+	if state := stateOf(&m); state != Good {
+		name += "-" + string(state)
 	}
-	return filepath.Base(path), folder.Rename(stem+".partial", path)
+	if m.Inconsistent {
+		name += "-inconsistent"
+	}
+	return filepath.Base(name) + ".tar", folder.Rename(stem+".partial", name+".tar")
 }
 
 type writerFunc func(p []byte) (int, error)

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -58,10 +60,7 @@ func (s *Scheduler) SaveReplaced(ctx context.Context, write func(io.Writer) (bac
 	var name string
 	_, err := s.replaced.folder.room(ctx)
 	if err == nil {
-		name, err = s.replaced.folder.create(ctx, newSeries(), func(w io.Writer) (int64, State, error) {
-			manifest, err := write(w)
-			return manifest.Size, stateOf(&manifest), err
-		})
+		name, err = s.replaced.folder.create(ctx, newSeries(), write)
 	}
 	if errors.Is(err, errNoRoom) {
 		return "", errs.New(errs.Unavailable, "", "The disk of %s is too full.", s.Replaced)
@@ -105,12 +104,19 @@ func errNoSuchBackup(id string) error {
 	return errs.New(errs.NotFound, "no_such_backup", "There is no backup %q. Run \"station backup ls\" to list the backups.", id)
 }
 
-// expire deletes the backups that are older than KeepReplaced.
-func (r *replaced) expire(ctx context.Context, now time.Time) error {
-	backups, err := r.folder.list(ctx)
-	for _, b := range backups {
-		if now.Sub(b.Time) >= KeepReplaced {
-			err = errors.Join(err, os.Remove(filepath.Join(r.folder.path, b.ID)))
+// timeOfFile matches the name of a backup, and that of a partial one.
+var timeOfFile = regexp.MustCompile(nameStem)
+
+// expire deletes the backups that are older than KeepReplaced, including those that a crash has interrupted.
+func (r *replaced) expire(now time.Time) error {
+	entries, err := os.ReadDir(r.folder.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	limit := now.Add(-KeepReplaced).UTC().Format(timeInName)
+	for _, entry := range entries {
+		if match := timeOfFile.FindStringSubmatch(entry.Name()); match != nil && match[1] <= limit {
+			err = errors.Join(err, os.Remove(filepath.Join(r.folder.path, entry.Name())))
 		}
 	}
 	return err

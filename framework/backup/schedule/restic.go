@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -30,6 +31,8 @@ const (
 	seriesTag  = "series="
 	stateTag   = "state="
 	sizeTag    = "size="
+
+	inconsistentTag = "inconsistent" // only for such backups
 
 	fileInSnapshot = "station.tar"
 )
@@ -84,7 +87,9 @@ func (r *restic) list(ctx context.Context) (backups []Backup, err error) {
 	for _, s := range all {
 		if state := s.tag(stateTag); state != "" {
 			size, _ := strconv.ParseInt(s.tag(sizeTag), 10, 64) // only for display
-			backups = append(backups, Backup{ID: s.ID, Time: s.Time, Size: size, State: State(state), Series: s.tag(seriesTag)})
+			b := Backup{ID: s.ID, Time: s.Time, Size: size, State: State(state), Series: s.tag(seriesTag)}
+			b.Inconsistent = slices.Contains(s.Tags, inconsistentTag)
+			backups = append(backups, b)
 		}
 	}
 	return backups, err
@@ -105,11 +110,15 @@ func (r *restic) save(ctx context.Context, series string, write source) error {
 	if err != nil {
 		return err
 	}
-	id, size, state, err := r.upload(ctx, series, write)
+	id, m, err := r.upload(ctx, series, write)
 	if err != nil {
 		return err
 	}
-	tag := r.command(ctx, "tag", "--add", fmt.Sprintf("%s%s,%s%d", stateTag, state, sizeTag, size), id)
+	tags := fmt.Sprintf("%s%s,%s%d", stateTag, stateOf(&m), sizeTag, m.Size)
+	if m.Inconsistent {
+		tags += "," + inconsistentTag
+	}
+	tag := r.command(ctx, "tag", "--add", tags, id)
 	if err := tag.run(); err != nil {
 		return err
 	}
@@ -129,35 +138,35 @@ func (r *restic) confirm(ctx context.Context, p *process, done func(all []snapsh
 }
 
 // upload creates a snapshot without a state tag and returns its ID.
-func (r *restic) upload(ctx context.Context, series string, write source) (id string, size int64, state State, err error) {
+func (r *restic) upload(ctx context.Context, series string, write source) (id string, m backup.Manifest, err error) {
 	var out bytes.Buffer
 	p := r.command(ctx, "backup", "--json", "--stdin", "--stdin-filename", fileInSnapshot, "--tag", stationTag+","+seriesTag+series)
 	p.Stdout = &out
 	in, err := p.StdinPipe()
 	if err != nil {
-		return "", 0, "", err
+		return "", m, err
 	}
 	if err := p.start(); err != nil {
-		return "", 0, "", err
+		return "", m, err
 	}
-	size, state, err = write(in)
+	m, err = write(in)
 	if err != nil {
 		p.cancel(err)
-		return "", 0, "", p.wait(err)
+		return "", m, p.wait(err)
 	}
 	if err := p.wait(in.Close()); err != nil {
-		return "", 0, "", err
+		return "", m, err
 	}
 	for line := range bytes.Lines(out.Bytes()) {
 		var summary struct {
 			ID   string `json:"snapshot_id"`
 			Size int64  `json:"total_bytes_processed"`
 		}
-		if json.Unmarshal(line, &summary) == nil && summary.ID != "" && summary.Size == size {
-			return summary.ID, size, state, nil
+		if json.Unmarshal(line, &summary) == nil && summary.ID != "" && summary.Size == m.Size {
+			return summary.ID, m, nil
 		}
 	}
-	return "", 0, "", errors.New("restic did not confirm that it saved the whole backup")
+	return "", m, errors.New("restic did not confirm that it saved the whole backup")
 }
 
 // removeStaleLocks removes the repository locks left by restic processes that were killed. Locks that are still in use are not affected.

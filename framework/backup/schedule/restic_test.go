@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -21,19 +22,19 @@ func TestResticLeftovers(t *testing.T) {
 	t.Setenv("RESTIC_PASSWORD", "swordfish")
 	t.Setenv("RESTIC_CACHE_DIR", t.TempDir())
 	ctx, r := t.Context(), &restic{repository: filepath.Join(t.TempDir(), "repository")}
-	whole := func(w io.Writer) (int64, State, error) {
+	whole := func(w io.Writer) (backup.Manifest, error) {
 		n, err := io.WriteString(w, "whole")
-		return int64(n), Good, err
+		return backup.Manifest{Size: int64(n), Inconsistent: true}, err
 	}
 	errBroken := errors.New("the stream broke off")
-	err := r.save(ctx, ourSeries, func(w io.Writer) (int64, State, error) {
+	err := r.save(ctx, ourSeries, func(w io.Writer) (backup.Manifest, error) {
 		_, err := w.Write(make([]byte, 1<<20))
-		return 1 << 20, Good, errors.Join(err, errBroken)
+		return backup.Manifest{Size: 1 << 20}, errors.Join(err, errBroken)
 	})
 	if !errors.Is(err, errBroken) {
 		t.Fatalf("got %v, want the stream's error", err)
 	}
-	_, _, _, err = r.upload(ctx, ourSeries, whole) // the station is killed before it can tag the snapshot
+	_, _, err = r.upload(ctx, ourSeries, whole) // the station is killed before it can tag the snapshot
 	must(t, err)
 	other := r.command(ctx, "backup", "--stdin", "--tag", "not-a-station")
 	other.Stdin = strings.NewReader("other")
@@ -54,8 +55,8 @@ func TestResticLeftovers(t *testing.T) {
 	must(t, r.save(ctx, ourSeries, whole))
 	backups, err := r.list(ctx)
 	must(t, err)
-	if len(backups) != 1 || backups[0].State != Good || backups[0].Size != 5 || backups[0].Series != ourSeries {
-		t.Fatalf("got %+v, want one good backup", backups)
+	if len(backups) != 1 || backups[0].State != Good || backups[0].Size != 5 || backups[0].Series != ourSeries || !backups[0].Inconsistent {
+		t.Fatalf("got %+v, want one good but inconsistent backup", backups)
 	}
 	must(t, r.remove(ctx, []string{backups[0].ID}))
 	var out bytes.Buffer

@@ -28,11 +28,11 @@ func (s *Scheduler) save(ctx context.Context, r record, backups []Backup, now ti
 			return err
 		}
 	}
-	size, _, err := write(io.Discard)
+	m, err := write(io.Discard)
 	if err != nil {
 		return err
 	}
-	if err := s.makeRoom(ctx, &r, expendable(backups, now), size+size/100); err != nil { // the data may grow in the meantime
+	if err := s.makeRoom(ctx, &r, expendable(backups, now), m.Size+m.Size/100); err != nil { // the data may grow in the meantime
 		return err
 	}
 	return s.dest.save(ctx, s.nextSeries(ctx, r, backups), write)

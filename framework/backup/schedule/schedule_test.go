@@ -123,6 +123,20 @@ func (f *fixture) wantProblem(want string) {
 	}
 }
 
+func TestInconsistentBackupCounts(t *testing.T) {
+	f := newFixture(t)
+	f.Keep = day
+	f.plant(ourSeries, 2*day)
+	f.Create = writes(backup.Manifest{Inconsistent: true}, nil)
+	must(t, f.backUp(t.Context(), time.Now(), false))
+	name := f.wantFiles(1)[0] // the older backup has expired
+	_, backups, err := f.refresh(t.Context())
+	must(t, err)
+	if latest := Latest(backups, time.Now()); latest == nil || latest.ID != name || !latest.Inconsistent {
+		t.Errorf("got the latest backup %+v, want %s, marked as inconsistent", latest, name)
+	}
+}
+
 func TestKeepsSevenDailyBackups(t *testing.T) {
 	f := newFixture(t)
 	kept := []string{f.touch("notes.txt"), f.touch("station-old.tar"), f.plant("ffffffffffff", 100*day)}
@@ -416,7 +430,7 @@ func TestResticChangesAreConfirmed(t *testing.T) {
 	esac`)
 	r := new(restic)
 	for command, err := range map[string]error{
-		"tag":    r.save(t.Context(), ourSeries, func(io.Writer) (int64, State, error) { return 0, Good, nil }),
+		"tag":    r.save(t.Context(), ourSeries, func(io.Writer) (backup.Manifest, error) { return backup.Manifest{}, nil }),
 		"forget": r.remove(t.Context(), nil),
 	} {
 		if want := "restic " + command + " could not change the repository: 403 Forbidden."; err == nil || describe(err) != want {

@@ -18,7 +18,7 @@ const backupsPath = "/api/backups"
 
 func listBackups(c *call) error {
 	if c.text("output") != cli.Table {
-		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id replaced")
+		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id inconsistent replaced")
 	}
 	var list apitypes.BackupList
 	if err := c.getJSON(backupsPath, &list); err != nil {
@@ -26,6 +26,9 @@ func listBackups(c *call) error {
 	}
 	rows := cli.NewRows(c.Command, "time", "size", "state", "id")
 	for _, b := range list.Backups {
+		if b.Inconsistent {
+			b.State += ", inconsistent"
+		}
 		if b.Foreign {
 			b.State += ", foreign"
 		}
@@ -55,6 +58,7 @@ func runBackup(c *call) error {
 	}
 	fmt.Fprintf(c.OutOrStdout(), "Saved the backup of %s (%s) in %s.\n",
 		backupTime(after.LastGood), cli.Size(after.LastGood.Size), cli.Visible(after.Destination, ""))
+	c.warnIfInconsistent(after.LastGood.Inconsistent)
 	return nil
 }
 
@@ -69,7 +73,16 @@ func verifyScheduled(c *call) error {
 		return errBackupTaskLost
 	}
 	fmt.Fprintf(c.OutOrStdout(), "Verified the backups in %s: no problems found.\n", cli.Visible(after.Destination, ""))
+	c.warnIfInconsistent(after.LastGood != nil && after.LastGood.Inconsistent)
 	return nil
+}
+
+// warnIfInconsistent explains backup.Manifest.Inconsistent.
+func (c *call) warnIfInconsistent(inconsistent bool) {
+	if inconsistent {
+		c.warn("the backup is inconsistent: messages could not be held while it was made, so restoring it can lose or repeat some; " +
+			"see the station's log for the cause, and make another backup")
+	}
 }
 
 var errBackupTaskLost = errors.New("the task did not finish because the station restarted or another station took over; try again")

@@ -189,9 +189,11 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 
 // printPreview prints what a restore will do.
 func (c *call) printPreview(plan *apitypes.RestoreResult) {
-	var created, replaced, deleted []string
+	var created, replaced, deleted, remnants []string
 	for _, o := range plan.Objects {
 		switch {
+		case o.Deleted && !o.Replaced:
+			remnants = append(remnants, string(o.ObjectID))
 		case o.Deleted:
 			deleted = append(deleted, string(o.ObjectID))
 		case o.Replaced:
@@ -210,6 +212,7 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 	list("create", created)
 	list("replace", replaced)
 	list("delete", deleted)
+	list("restore only the messages of", remnants)
 	if len(replaced)+len(deleted) > 0 {
 		fmt.Fprintln(out, "This takes back all changes to them since the backup. Their current data is saved first, and kept for 7 days.")
 	}
@@ -221,10 +224,13 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 
 func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	var removed, renumbered, paused []string
-	var replaced, deleted int
+	var restored, replaced, deleted int
 	for _, o := range result.Objects {
 		name := string(o.ObjectID)
-		if o.Deleted {
+		if !o.Deleted {
+			restored++
+		}
+		if o.Replaced && o.Deleted {
 			deleted++
 		} else if o.Replaced {
 			replaced++
@@ -239,7 +245,7 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 			paused = append(paused, name)
 		}
 	}
-	fmt.Fprintf(w, "Restored %s from the backup of %s", cli.Counted(len(result.Objects)-deleted, "object", "objects"),
+	fmt.Fprintf(w, "Restored %s from the backup of %s", cli.Counted(restored, "object", "objects"),
 		time.Time(result.BackupTime).Format(time.RFC3339))
 	if replaced > 0 {
 		fmt.Fprintf(w, ", replacing %d", replaced)
