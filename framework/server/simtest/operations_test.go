@@ -139,7 +139,7 @@ func (r *run) revert(ctx context.Context, q revertRequest) (err error) {
 	case "restore":
 		s.To, s.SkipConflicts = r.restoreTime(q.Target), true // most restores conflict with a job or a ttl
 		if r.plant == plantLateRestore {
-			s.To = s.At.Add(2 * time.Second)
+			s.To = s.To.Add(2 * time.Second)
 		}
 	}
 	_, _, err = r.reverter.Apply(ctx, object, s, by)

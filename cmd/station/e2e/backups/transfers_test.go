@@ -53,14 +53,14 @@ func stationOf(t *testing.T, m *stationtest.Member) *stationtest.Station {
 func backUp(t *testing.T, m *stationtest.Member) (file, out string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "backup.tar")
-	return file, run(t, stationOf(t, m), "station backup create "+file, "Backed up")
+	return file, run(t, stationOf(t, m), "station backup create --to "+file, "Backed up")
 }
 
 // restoreAndResume restores a backup into an empty station, and resumes its jobs.
 func restoreAndResume(t *testing.T, file string) *stationtest.Cluster {
 	t.Helper()
 	c := standalone(t)
-	run(t, stationOf(t, c.Members[0]), "station backup restore "+file+" --yes\nstation jobs resume --all", "Restored")
+	run(t, stationOf(t, c.Members[0]), "station restore --from "+file+" --yes\nstation jobs resume --all", "Restored")
 	return c
 }
 

@@ -14,11 +14,11 @@ func TestBackupWhileTheHomeIsDown(t *testing.T) {
 	front.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
 	front.await("POST", "/objects/cart:a", 200, `"n":1`)
 	home.Kill()
-	front.wantOutput(true, "Backed up 3 objects", "backup", "create", "backup.tar")
+	front.wantOutput(true, "Backed up 3 objects", "backup", "create", "--to", "backup.tar")
 	front.wantOutput(true, "the backup is inconsistent", "backup", "verify", "backup.tar") // the home might only be unreachable
 	pgtest.Exec(t, home.database, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'home'`)
 	front.await("POST", ledgerPath+"?id=2", 200, `"count":2`)
-	front.wantOutput(true, "Restored 3 objects", "backup", "restore", "backup.tar", "--yes")
+	front.wantOutput(true, "Restored 3 objects", "restore", "--from", "backup.tar", "--yes")
 	front.await("GET", ledgerPath, 200, `"count":1`)
 	front.await("POST", "/objects/cart:a", 200, `"n":2`)
 }

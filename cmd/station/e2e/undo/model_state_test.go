@@ -323,7 +323,7 @@ func (m *model) revertKeys(query string, s scope, outcome func(key string) (valu
 	query += s.query() + "&force=true" // the unit tests in package revert cover what needs force
 	if len(want) > 0 {
 		m.wantCode("revert_conflict", http.MethodPost, m.path("/history/"+query), nil)
-		if strings.HasPrefix(query, "undo") && s.prefix == "" {
+		if !strings.HasPrefix(query, "undo?to=") && s.prefix == "" {
 			return apitypes.Reverted{}
 		}
 		query += "&skip_conflicts=true"

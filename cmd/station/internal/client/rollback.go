@@ -36,6 +36,7 @@ func RollbackCommand(own Locate, find FindProject) *cobra.Command {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the preview and change nothing")
 	cmd.Flags().BoolVar(&o.Force, "force", false, "go back past a migration, risk the loss of instances, or overwrite a hotfix")
 	cmd.Flags().Uint64Var(&o.Target, "deployment", 0, "reverse the rollback that was recorded as the deployment with this `number`")
+	cmd.Flag("url").Usage = "station address: http://HOST:PORT or unix:PATH (default $" + URLVariable + ")"
 	cmd.Args = cobra.ArbitraryArgs // rollBackScript checks them
 	cmd.ValidArgsFunction = completeID(own)
 	return cmd
