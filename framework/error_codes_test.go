@@ -99,6 +99,7 @@ var publicCodes = map[string]map[string]string{
 		"backup_destination": "The folder or restic repository for scheduled backups cannot be read. The message has the cause.",
 		"no_such_backup":     "The destination has no scheduled backup with that ID.",
 		"no_room":            "The disk lacks room for a restore, so nothing was changed. Free the amount that the message names.",
+		"degraded_backup":    "The backup has an object that had lost state. Restore an older backup, or set `force` to accept the loss.",
 		"needs_discard":      "A restore could not save the objects that it would replace, so it changed nothing. The message has the cause.",
 		"restoring":          "A restore is about to replace the object, which refuses changes until then. Try again later.",
 		"restore_stopped":    "A restore failed after it had started to change objects. Fix the cause, and run the restore again.",

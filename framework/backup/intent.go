@@ -19,7 +19,11 @@ import (
 
 // Storage cannot replace an object atomically, so a restore deletes the object and then imports it. To survive a crash between the two
 // steps, the restore stages its exports in storage and records which object it is about to replace.
-const intentKey = "replacing"
+const (
+	intentKey = "replacing"
+	// startedKey holds Restored.Saved from when a restore first changes something until a restore has finished.
+	startedKey = "started"
+)
 
 const (
 	retryPause    = time.Second // between attempts to finish an interrupted replacement; doubles
@@ -50,9 +54,27 @@ func (m *Manager) setIntent(ctx context.Context, in *intent) (err error) {
 			return err
 		}
 	}
+	return m.setRecord(ctx, intentKey, record)
+}
+
+func (m *Manager) setRecord(ctx context.Context, key string, record json.RawMessage) error {
 	return m.Staging.Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
-		return map[string]json.RawMessage{intentKey: record}, nil
+		return map[string]json.RawMessage{key: record}, nil
 	})
+}
+
+// started returns the record under startedKey, and reports whether there is one. It does no I/O.
+func (m *Manager) started() (saved string, found bool) {
+	found = m.hasStaging() && json.Unmarshal(m.Staging.Record(startedKey), &saved) == nil
+	return saved, found
+}
+
+// wayBack returns a sentence that says how to restore a backup of replaced objects, or "" if saved is empty.
+func wayBack(saved string) string {
+	if saved == "" {
+		return ""
+	}
+	return fmt.Sprintf(` To go back to the data from before it, run "station restore --backup %s".`, saved)
 }
 
 // Start starts the background task that finishes replacing an object after a crash or a storage failure, and the one that finds
@@ -117,7 +139,7 @@ func (m *Manager) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if len(m.Staging.Records()) > 0 {
+	if m.Staging.Record(intentKey) != nil {
 		if err := m.setIntent(ctx, nil); err != nil {
 			return err
 		}
@@ -181,11 +203,20 @@ func (m *Manager) replacing() id.Object {
 	return in.Object
 }
 
-// HealthReasons reports an object that a failed or interrupted restore has left without its data. It does no I/O.
+// HealthReasons reports a failed or interrupted restore, which is critical if it has left an object without its data. It does no I/O.
 func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	s := m.status()
-	if s.Replacing == "" || s.changing() {
+	saved, started := m.started()
+	switch {
+	case s.changing(), s.Replacing == "" && !started:
 		return nil
+	case s.Replacing == "":
+		return []health.Reason{{
+			Kind:    health.ReasonRestore,
+			Grade:   health.Warning,
+			Problem: "A restore did not finish, so some objects may be restored and others not.",
+			Advice:  `Run "station restore" again to finish it.` + wayBack(saved),
+		}}
 	}
 	r := health.Reason{
 		Kind:    health.ReasonRestore,

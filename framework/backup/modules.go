@@ -13,10 +13,8 @@ import (
 
 // restoreModules restores all modules. For a selection, it restores only the modules that the objects' versions use.
 func (r *restore) restoreModules(ctx context.Context) error {
-	used := map[storage.Use]bool{}
-	for _, item := range r.items {
-		maps.Copy(used, r.exports[section{objectsFolder, item.ID}].Uses)
-	}
+	used, needed := r.usedModules()
+	selective := r.Only != "" && !r.backup.Replaced // such a backup has only the modules that its restore could change
 	modules, running := map[id.Object]Item{}, map[id.Object]bool{}
 	for u, m := range r.pinned { // these copies stand in for a module that could not be backed up
 		if used[u] {
@@ -25,16 +23,12 @@ func (r *restore) restoreModules(ctx context.Context) error {
 	}
 	saved := map[id.Object]bool{}
 	for _, item := range r.backup.Modules {
-		item.Removed = item.Removed || r.Only != "" && !running[item.ID] // only older versions need it, so it gets no file
+		item.Removed = item.Removed || selective && !running[item.ID] // only older versions need it, so it gets no file
 		modules[item.ID], saved[item.ID] = item, true
-	}
-	needed := map[id.Object]bool{}
-	for u := range used {
-		needed[u.Module] = true
 	}
 	r.numbers = sources.ModuleNumbers{}
 	for _, module := range slices.Sorted(maps.Keys(modules)) {
-		if r.Only != "" && !needed[module] {
+		if selective && !needed[module] {
 			continue
 		}
 		versions, err := r.moduleVersions(ctx, module, saved[module])
@@ -46,6 +40,17 @@ func (r *restore) restoreModules(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// usedModules returns the module versions that any version of a selected object uses, and their modules.
+func (r *restore) usedModules() (used map[storage.Use]bool, modules map[id.Object]bool) {
+	used, modules = map[storage.Use]bool{}, map[id.Object]bool{}
+	for _, item := range r.items {
+		for u := range r.exports[section{objectsFolder, item.ID}].Uses {
+			used[u], modules[u.Module] = true, true
+		}
+	}
+	return used, modules
 }
 
 // moduleVersions returns the versions of a module that are in the backup, oldest first. saved indicates whether the backup has a section

@@ -28,6 +28,9 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 	if err := r.selectItems(); err != nil {
 		return err
 	}
+	if err := r.checkNoLostState(); err != nil {
+		return err
+	}
 	if r.restoresDeployments() {
 		if err := r.Deployments.CheckExport(*r.backup.deployments); err != nil {
 			return err
@@ -84,10 +87,15 @@ func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
 		r.exports[s] = e
 		return err
 	})
-	if err := cmp.Or(r.stage.err, err); err != nil {
-		return err
+	if err == nil && r.stage.err == nil {
+		r.stage.err = r.stage.flush(ctx)
 	}
-	return r.stage.flush(ctx)
+	if r.stage.err != nil {
+		return errs.Wrap(errs.Unavailable, "backup.Restore", r.stage.err,
+			"Nothing was restored, because the station cannot store a temporary copy of the backup. %s %s",
+			errs.From(r.stage.err).Text(), roomAdvice)
+	}
+	return err
 }
 
 // inspect inspects an export. To save memory, it keeps the script only if the station has instances of it.
@@ -124,6 +132,18 @@ func (r *restore) selectItems() error {
 		return errs.New(errs.Invalid, "bad_parameter", "An instance can be restored only as an instance, and only from one.")
 	case r.As != r.items[0].ID && !r.As.IsInstance():
 		return r.Sources.Archives.CheckCopy(r.items[0].ID, r.As)
+	}
+	return nil
+}
+
+// checkNoLostState refuses to restore an object that had lost state. The object would accept writes again, although its operator has never
+// accepted the loss.
+func (r *restore) checkNoLostState() error {
+	for _, f := range r.backup.Failed {
+		if f.State && !r.Force && slices.ContainsFunc(r.items, func(item Item) bool { return string(item.ID) == f.Name }) {
+			return errs.New(errs.Conflict, "degraded_backup",
+				"The backup lacks some of the state of %q. %s Restore an older backup, or pass --force to accept the loss.", f.Name, f.Error)
+		}
 	}
 	return nil
 }

@@ -99,7 +99,7 @@ func (r *restore) saveReplaced(ctx context.Context, unfrozen map[id.Station]erro
 	return nil
 }
 
-// writeReplaced writes the objects that exist to c, and lists the others as absent.
+// writeReplaced writes the objects that exist to c, and lists the others as absent. It adds the modules that the restore may change.
 func (r *restore) writeReplaced(ctx context.Context, c *creation, unfrozen map[id.Station]error) error {
 	inventory, err := r.Sources.Archives.Inventory(ctx)
 	if err != nil {
@@ -125,8 +125,17 @@ func (r *restore) writeReplaced(ctx context.Context, c *creation, unfrozen map[i
 		}
 		r.Progress(Progress{Saving: true, Done: i + 1, Total: len(r.plan.Objects)})
 	}
-	if err := c.saveModules(ctx); err != nil {
-		return err
+	_, modules := r.usedModules()
+	for _, item := range r.backup.Modules {
+		modules[item.ID] = modules[item.ID] || r.Only == "" || r.backup.Replaced
+	}
+	for _, s := range inventory {
+		if !modules[s.Object] {
+			continue
+		}
+		if err := c.add(ctx, s); err != nil {
+			return err
+		}
 	}
 	c.listLosses(ctx, func(object id.Object) bool { return r.targets[object] })
 	return c.close()

@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Format is the version of the backup format. This package reads and writes only this version.
-const Format = 1
+// Format is the version of the backup format. This package also reads format 1, which has no selections and is not a consistent cut.
+const Format = 2
 
 // Entry names, in the order in which they appear in a backup. DESIGN.md describes the entries.
 const (
@@ -120,7 +120,7 @@ func (w *writer) section(s section, export io.Reader) error {
 		return err
 	}
 	if _, known := errors.AsType[*errs.Error](err); !known {
-		err = errs.Wrap(errs.Unavailable, "backup.Create", err, "The export was interrupted.")
+		err = errs.Wrap(errs.Unavailable, "backup.Create", err, "Reading the object was interrupted.")
 	}
 	return cmp.Or(w.entry(s.prefix()+abortedEntry, []byte(errs.From(err).Text()+"\n")), err)
 }

@@ -54,14 +54,14 @@ func (d *Dispatcher) Thaw(name id.Object) {
 	}
 }
 
-// checkNotFrozen returns errs.Unavailable (model.Restoring) if the object is frozen.
-func (o *object) checkNotFrozen() error {
-	if o.d.freezes.running.Load() == 0 {
+// CheckNotFrozen returns errs.Unavailable (model.Restoring) if an object is frozen.
+func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
+	if d.freezes.running.Load() == 0 {
 		return nil
 	}
-	for set := range o.d.freezes.sets.Range {
-		if _, frozen := set.(*sync.Map).Load(o.id); frozen {
-			e := errs.New(errs.Unavailable, model.Restoring, "The object %q is being restored. Nothing was changed. Try again later.", o.id)
+	for set := range d.freezes.sets.Range {
+		if _, frozen := set.(*sync.Map).Load(name); frozen {
+			e := errs.New(errs.Unavailable, model.Restoring, "The object %q is being restored. Nothing was changed. Try again later.", name)
 			e.RetryAfter = 5 * time.Second
 			return e
 		}

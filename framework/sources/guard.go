@@ -55,6 +55,9 @@ func (o *Manager) guard(ctx context.Context, steps []*Step, t terms) (release fu
 		if s.Err != nil {
 			return nil //nolint:nilerr // the step is already refused
 		}
+		if err := o.Kernel.CheckNotFrozen(s.Object); err != nil && s.Action != Keep { // the restore would discard the version
+			return err
+		}
 		if len(steps) == 1 { // a fix must not wait for a slot behind the scripts that it fixes
 			s.Err = s.load()
 		} else if err := o.Kernel.Occupy(ctx, func(func()) { s.Err = s.load() }); err != nil {
@@ -112,7 +115,7 @@ func (o *Manager) checkData(ctx context.Context, s *Step, t terms) error {
 		return nil
 	}
 	if s.Action != Keep && s.Action != Remove && !s.Object.IsInstance() {
-		if err := o.checkInstances(ctx, s, t.force); err != nil {
+		if err := o.checkInstances(ctx, s, t); err != nil {
 			return err
 		}
 	}
@@ -125,16 +128,21 @@ func (o *Manager) checkData(ctx context.Context, s *Step, t terms) error {
 }
 
 // checkInstances returns errs.Source if a script would hide or delete the data of its object or its instances.
-func (o *Manager) checkInstances(ctx context.Context, s *Step, force bool) error {
+func (o *Manager) checkInstances(ctx context.Context, s *Step, t terms) error {
 	policy, err := s.program.Instances()
 	if err != nil || o.Instances == nil {
 		return err
 	}
-	problem, err := o.Instances.CheckVersion(ctx, s.Object, policy)
+	var problem string
+	if t.restored && policy != nil { // the object's keys are the index of instances that may not have been restored yet
+		problem = o.Instances.CheckMounts(s.Object, policy)
+	} else {
+		problem, err = o.Instances.CheckVersion(ctx, s.Object, policy)
+	}
 	if problem != "" {
 		return s.program.program.InstancesError("%s", problem)
 	}
-	if err != nil || policy == nil || force {
+	if err != nil || policy == nil || t.force {
 		return err
 	}
 	problem, err = o.Instances.CheckLosses(ctx, s.Object, policy)

@@ -228,7 +228,7 @@ func LateReasons(object id.Object, waited time.Duration) []Reason {
 func PausedJobsReason(object id.Object) Reason {
 	return Reason{
 		Kind: ReasonPaused, Grade: Warning, Object: object,
-		Problem: fmt.Sprintf("Jobs for %s are paused because the object was restored or imported.", object),
+		Problem: fmt.Sprintf("Jobs for %s are paused because the object was restored.", object),
 		Advice:  fmt.Sprintf("Run \"station jobs resume %s\", unless the original object is still running the same jobs.", object),
 	}
 }

@@ -33,7 +33,7 @@ func listBackups(c *call) error {
 			b.State += ", foreign"
 		}
 		if b.Replaced {
-			b.State += ", replaced by a restore"
+			b.State += ", saved before a restore"
 		}
 		rows.Add(backupTime(&b), cli.Size(b.Size), b.State, b.BackupID)
 	}
@@ -80,8 +80,8 @@ func verifyScheduled(c *call) error {
 // warnIfInconsistent explains backup.Manifest.Inconsistent.
 func (c *call) warnIfInconsistent(inconsistent bool) {
 	if inconsistent {
-		c.warn("the backup is inconsistent: messages could not be held while it was made, so restoring it can lose or repeat some; " +
-			"see the station's log for the cause, and make another backup")
+		c.warn("the backup is inconsistent: messages were not held while it was made, so restoring it can lose or repeat some; " +
+			`see "station docs messages"`)
 	}
 }
 

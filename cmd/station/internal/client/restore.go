@@ -37,7 +37,7 @@ func buildRestore(own Locate) *cobra.Command {
 	f.Bool("dry-run", false, "show the preview and change nothing")
 	f.Bool("discard", false, "restore even if the data that it replaces cannot be saved first")
 	cmd := build(own, f, []command{{"restore", "from backup as dry-run yes discard force", restoreBackup}})[0]
-	cmd.Flag("force").Usage = "restore a script without its instances even if a rollback to it would need --force"
+	cmd.Flag("force").Usage = "restore an object that had lost state, or a script that does not fit the instances that stay"
 	return cmd
 }
 
@@ -174,7 +174,7 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 			return e.Result, nil
 		case e.Preview != nil:
 			preview(e.Preview)
-			saving = cli.NewProgress(c.ErrOrStderr(), "Saving the current data", int64(e.Total))
+			saving = cli.NewProgress(c.ErrOrStderr(), "Preparing", int64(e.Total))
 			restoring = cli.NewProgress(c.ErrOrStderr(), "Restoring", int64(e.Total))
 		case e.Saving:
 			saving.Set(int64(e.Done))
@@ -203,7 +203,7 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 		}
 	}
 	out := c.OutOrStdout()
-	fmt.Fprintf(out, "The backup of %s will:\n", time.Time(plan.BackupTime).Format(time.RFC3339))
+	fmt.Fprintf(out, "On %s, restoring the backup of %s will:\n", c.at, time.Time(plan.BackupTime).Format(time.RFC3339))
 	list := func(verb string, names []string) {
 		if len(names) > 0 {
 			fmt.Fprintf(out, "  %s %s: %s\n", verb, cli.Counted(len(names), "object", "objects"), someOf(names))
@@ -213,8 +213,9 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 	list("replace", replaced)
 	list("delete", deleted)
 	list("restore only the messages of", remnants)
+	fmt.Fprintln(out, "Changes that were made after the backup are not in it.")
 	if len(replaced)+len(deleted) > 0 {
-		fmt.Fprintln(out, "This takes back all changes to them since the backup. Their current data is saved first, and kept for 7 days.")
+		fmt.Fprintln(out, "The current data is saved first, and kept for 7 days.")
 	}
 	c.printRestoreNotes(plan)
 	if len(plan.Missing) > 0 {
@@ -270,7 +271,7 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	note("Restored modules: %s.", written)
 	note("Kept this station's modules: %s. The restored objects use the module versions from the backup.", kept)
 	note("Restored without a script, as in the backup: %s.", removed)
-	note("Renumbered versions: %s.", renumbered)
+	note("Renumbered versions, because the earlier numbers were in use: %s.", renumbered)
 	for _, o := range result.Objects {
 		note(cli.Visible(string(o.ObjectID), "")+" does not serve %s because the object is a copy or the host name is already in use.",
 			o.WithheldHosts)

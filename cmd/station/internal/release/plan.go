@@ -57,7 +57,7 @@ func (s *Runner) printPlan(p *plan) {
 	}
 	s.PrintNotes(p.Notes)
 	if p.Rollback {
-		s.printf("This goes back to the code and static files from before deployment %d. It does not change data.", p.RollsBack)
+		s.printf("This goes back to the code and static files from before deployment %d. It changes neither data nor your project.", p.RollsBack)
 	}
 }
 
