@@ -9,7 +9,7 @@ import (
 )
 
 // boltScripts lists the test scripts that together exercise every kind of stored data.
-var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "nested", "restored", "saves", "states", "stored"}
+var boltScripts = []string{"backup_object", "data", "follow", "logquery", "logs", "nested", "restored", "saves", "states", "stored"}
 
 // TestScriptsOnBolt runs a subset of the test scripts against the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {

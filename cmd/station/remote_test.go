@@ -140,8 +140,8 @@ func sampleArgs(cmd *cobra.Command) []string {
 		args = append(args, "--version=1")
 	case "station jobs resume", "station accept-loss", "station cluster conflicts apply", "station cluster conflicts discard":
 		args = append(args, "--all")
-	case "station backup create": // its FILE exists
-		args = append(args, "--force")
+	case "station restore":
+		args = append(args, "--from=input")
 	}
 	return args
 }

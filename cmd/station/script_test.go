@@ -96,15 +96,14 @@ func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 
 // slowScripts lists the long scenarios, which only TestScriptsSlow runs. Each feature also has a test that runs without a build tag.
 var slowScripts = strings.Fields(`
-	attach backup_copy backup_deleted backup_failures backup_modules backup_renumber backup_schedule backup_scriptless basics_counter
-	basics_gallery basics_profile broken_release bundled calculator carried check deploy_guard deploy_host_withheld deploy_hotfixes
-	deploy_migration deploy_owners deploy_owners_moved deploy_owners_pruned deploy_static deploy_static_pruned deploy_story
-	docs embed exported failedjobs follow history_limits init instances_changes instances_full instances_restore
+	attach backup_copy backup_deleted backup_failures backup_modules backup_object backup_renumber backup_schedule backup_scriptless
+	basics_counter basics_gallery basics_profile broken_release bundled calculator carried check deploy_guard deploy_host_withheld
+	deploy_hotfixes deploy_migration deploy_owners deploy_owners_moved deploy_owners_pruned deploy_static deploy_static_pruned deploy_story
+	docs embed failedjobs follow history_limits init instances_changes instances_full instances_restore
 	instances_guard instances_repair instances_reuse instances_undo_migration jobs limits live loglimit logs loss loss_records loss_writes
 	mail memory messages messages_pruned messages_restored modules modules_save moved night options queries remote remote_logout
-	replay_once requests restored rollback rollback_restored rollback_static saves stored stored_code swap tests tokens twins undo
-	undo_conflicts undo_migrations upkeep
-	user_registry versions watch
+	replay_once requests restore_reverse restore_reverse_created restored rollback rollback_restored rollback_static saves stored
+	stored_code swap tests tokens twins undo undo_conflicts undo_migrations upkeep user_registry versions watch
 `)
 
 func scriptFile(name string) string { return filepath.Join("testdata/script", name+".txtar") }

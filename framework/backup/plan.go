@@ -131,6 +131,7 @@ func (r *restore) selectItems() error {
 	case r.As.IsInstance() != r.items[0].ID.IsInstance():
 		return errs.New(errs.Invalid, "bad_parameter", "An instance can be restored only as an instance, and only from one.")
 	case r.As != r.items[0].ID && !r.As.IsInstance():
+		r.items[0].Removed = false // a copy gets a script file, so that the data of a renamed script can follow it
 		return r.Sources.Archives.CheckCopy(r.items[0].ID, r.As)
 	}
 	return nil

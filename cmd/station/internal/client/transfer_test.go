@@ -57,15 +57,15 @@ func wantFiles(t *testing.T, name, dir string, want map[string]string) {
 	}
 }
 
-// TestExportChecksContentType checks that another server's response is not saved as an export.
-func TestExportChecksContentType(t *testing.T) {
+// TestBackupChecksContentType checks that another server's response is not saved as a backup.
+func TestBackupChecksContentType(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, "<html>") // a write error would show up in the command's result
 	}))
 	t.Cleanup(srv.Close)
 	file := filepath.Join(t.TempDir(), "x.tar")
 	var stdout, stderr bytes.Buffer
-	code := execute(t, []string{"export", "x", file, "--url", srv.URL}, &stdout, &stderr)
+	code := execute(t, []string{"backup", "create", "x", "--to", file, "--url", srv.URL}, &stdout, &stderr)
 	if code != cli.Unreachable || !strings.Contains(stderr.String(), "instead of application/x-tar") {
 		t.Errorf("exit code %d: %s", code, &stderr)
 	}
