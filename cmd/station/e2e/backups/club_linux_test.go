@@ -72,14 +72,14 @@ func TestClub(t *testing.T) {
 	must(t, c.mail.Close())
 	c.send(tess, "POST /invoices", "", http.StatusSeeOther)
 	c.awaitCount(members, "invoice:")
-	c.operator("backup", "run")
+	c.operator("backup", "create")
 	before := c.contents()
 	c.server.Kill()
 	must(t, os.RemoveAll(c.server.Cmd.Dir))
 
 	t.Log("a new server is restored from the backup")
 	c.startServer()
-	c.documented(c.operator, "sudo station backup restore")
+	c.documented(c.operator, "sudo station restore --backup latest")
 	if after := c.contents(); after != before {
 		t.Errorf("after the recovery:\n%.3000s\nbefore:\n%.3000s", after, before)
 	}

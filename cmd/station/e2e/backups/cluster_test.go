@@ -39,16 +39,16 @@ func TestClusterBackups(t *testing.T) {
 		return out
 	}
 	inCharge("station1")
-	retry("station backup run", "Saved the backup")
+	retry("station backup create", "Saved the backup")
 	retry("station health || true", "Last good backup:")
 
 	c.Members[0].Kill()
 	inCharge("station2")
-	retry("station backup run", "Saved the backup")
+	retry("station backup create", "Saved the backup")
 	if list := retry("station backup ls", "good"); strings.Contains(list, "foreign") {
 		t.Errorf("the stations do not share a series:\n%s", list)
 	}
-	retry("station backup restore --at latest counter --as copy --yes", "Restored 1 object")
+	retry("station restore counter --backup latest --as copy --yes", "Restored 1 object")
 	retry("station ls", "\ncopy")
 }
 
@@ -58,7 +58,7 @@ func TestClusterLossAdvice(t *testing.T) {
 	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO=./backups", "STATION_BACKUP_MIN_FREE=1MiB")
 	third := c.Members[2]
 	c.CreateCounterAt(t, third, "counter")
-	runUntil(t, third, "station run counter POST && station backup run", "Saved the backup")
+	runUntil(t, third, "station run counter POST && station backup create", "Saved the backup")
 	if err := third.Stop(); err != nil {
 		t.Fatal(err)
 	}
@@ -96,14 +96,25 @@ func TestClusterRestoreLeavesNoCopy(t *testing.T) {
 			}
 		}
 	}
-	runUntil(t, first, "station create cart:a; station backup create backup.tar --force", "")
+	runUntil(t, first, "station create cart:a; station backup create --to backup.tar --force", "")
 	runUntil(t, first, "station state set shop note MARKER --text && station state set cart:a note MARKER --text", "")
 	awaitReplicas(true)
-	runUntil(t, first, "station backup restore backup.tar --yes", "Restored 3")
+	runUntil(t, first, "station restore --from backup.tar --yes", "Restored 3")
 	awaitReplicas(false)
 	for _, m := range c.Members {
 		if found, _ := filepath.Glob(filepath.Join(m.Dir, "data", "damaged", "*")); len(found) > 0 {
 			t.Errorf("%s has kept %v", m.ID, found)
 		}
 	}
+}
+
+func TestClusterRestoreWithWriters(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 3)
+	r := newRestoreRun(t, c)
+	c.Move(t, "shop0", c.Members[1])
+	c.Move(t, "cart", c.Members[2])
+	r.checkRestoreLosesNothing(t)
+	c.Move(t, "cart", c.Members[2]) // a restore makes its station the home
+	r.checkKillEndsFreeze(t)
 }

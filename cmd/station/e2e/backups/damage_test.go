@@ -17,21 +17,6 @@ import (
 
 const criticalLoss = `"kind":"loss","state":"critical"`
 
-// site is a station with its working directory.
-type site struct {
-	*stationtest.Station
-	dir string
-}
-
-func (s site) run(lines string) string {
-	s.T.Helper()
-	out, err := stationtest.RunCommands(s.T, s.Station, s.dir, "set -e\n"+lines)
-	if err != nil {
-		s.T.Fatalf("%s: %v\n%s", lines, err, out)
-	}
-	return out
-}
-
 // eventually repeats commands until they succeed.
 func (s site) eventually(lines string) {
 	s.T.Helper()
@@ -67,7 +52,7 @@ function POST() state.set("middle", string.rep("x", 70000)) end`
 	s := site{stationtest.LaunchIn(t, dir), dir}
 	for _, step := range []string{
 		`station state set shop base 1; echo upload | station files put shop - a.txt; station token create ci --can read
-		 station backup create first.tar; station backup restore first.tar --yes; station run shop POST`,
+		 station backup create --to first.tar; station restore --from first.tar --yes; station run shop POST`,
 		`station state set shop recent 2; echo " -- edited" >> scripts/shop.lua`,
 		"",
 	} {
@@ -75,7 +60,7 @@ function POST() state.set("middle", string.rep("x", 70000)) end`
 		s.Shutdown()
 		s.Station = stationtest.LaunchIn(t, dir)
 	}
-	s.run(`for n in 1 2 3; do station state set shop journal $n; done; station backup create good.tar`)
+	s.run(`for n in 1 2 3; do station state set shop journal $n; done; station backup create --to good.tar`)
 	contents = s.contents()
 	s.run(`until grep -q '^journal.3' data/state/shop/state.tsv; do sleep 0.1; done`)
 	storage := s.PluginPID("tsv")
@@ -111,7 +96,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 				}
 				damage(t, filepath.Join(dir, "data", pattern), how)
 				s := site{stationtest.LaunchIn(t, dir), dir}
-				out := s.run("station backup create new.tar || true")
+				out := s.run("station backup create --to new.tar || true")
 				harmless := pattern == "station.tsv" || strings.HasPrefix(pattern, "logs/")
 				interrupted := how == "truncate" && strings.HasPrefix(pattern, "journal/") // but the commits had been flushed
 				wantLoss := !harmless && !interrupted
@@ -119,7 +104,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 					t.Fatalf("health reports a loss: %v, want %v. The backup printed:\n%s", s.hasLoss(), wantLoss, out)
 				}
 				if wantLoss {
-					s.run(`station backup restore new.tar --yes | grep "Restored 1 object"; station backup restore good.tar --yes`)
+					s.run(`station restore --from new.tar --yes | grep "Restored 1 object"; station restore --from good.tar --yes`)
 				}
 				if got := s.contents(); got != want {
 					t.Errorf("got\n%s\nwant\n%s", got, want)
@@ -127,7 +112,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 				if s.hasLoss() {
 					s.run("station accept-loss --all --yes")
 				}
-				s.run("station backup create healthy.tar")
+				s.run("station backup create --to healthy.tar")
 			})
 		}
 	}
@@ -169,9 +154,9 @@ func TestLossOnAnotherStation(t *testing.T) {
 	s.eventually("echo upload | station files put counter - a.txt")
 	c.AwaitEqual(t, "counter")
 	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/files/counter/a.txt"))
-	s.eventually(`station backup create new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
+	s.eventually(`station backup create --to new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
 	stationtest.Until(t, "health reports the loss", s.hasLoss)
-	s.eventually("station accept-loss counter --yes; station backup create new.tar --force")
+	s.eventually("station accept-loss counter --yes; station backup create --to new.tar --force")
 	if s.hasLoss() {
 		t.Error("the loss is still reported")
 	}
@@ -186,7 +171,7 @@ func TestLostStateAtTheHome(t *testing.T) {
 	s.eventually("station run counter POST")
 	c.AwaitEqual(t, "counter")
 	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/state/counter/state.tsv"))
-	s.eventually(`station backup create new.tar --force 2>&1 | grep "lost on station2"`)
+	s.eventually(`station backup create --to new.tar --force 2>&1 | grep "lost on station2"`)
 	stationtest.Until(t, "health reports the loss", s.hasLoss)
 	s.eventually(`station run counter POST 2>&1 | grep "has lost data"`)
 	s.eventually("station cluster move counter station1")

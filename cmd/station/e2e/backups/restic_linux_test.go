@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -79,7 +78,7 @@ func TestDisasterRecovery(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(dir, "data")))
 	s = serve(t, dir, s3.env...)
 	awaitIdle(t, s, "backup_error")
-	run(t, s, "! station backup run", "Backups are paused")
+	run(t, s, "! station backup create", "Backups are paused")
 
 	s.Kill()
 	dir = t.TempDir()
@@ -149,13 +148,9 @@ func TestAlerts(t *testing.T) {
 	})
 	t.Run("full disk", func(t *testing.T) {
 		t.Parallel()
-		disk := t.TempDir()
-		if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4m"); err != nil {
-			t.Skipf("cannot mount a small file system here (requires root): %v", err)
-		}
-		t.Cleanup(func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+		disk := smallDisk(t, 4<<20)
 		must(t, os.WriteFile(filepath.Join(disk, "ballast"), make([]byte, 3700<<10), 0o600))
-		wantAlert(t, newSite(t), []string{"STATION_BACKUP_TO=" + disk}, func(*stationtest.Station) {}, "would leave less than")
+		wantAlert(t, newSite(t), []string{"STATION_BACKUP_TO=" + disk}, func(*stationtest.Station) {}, "too little free disk space")
 		if entries, err := os.ReadDir(disk); err != nil || len(entries) != 1 {
 			t.Errorf("the disk holds %v (%v), want only the ballast", entries, err)
 		}

@@ -56,7 +56,7 @@ func TestClusterBackup(t *testing.T) {
 	awaitSource("removed", script)
 	mustRun(c.Members[0], "station pull --yes && station deploy --yes && rm scripts/removed.lua && station deploy --prune --yes")
 	awaitSource("removed", "")
-	mustRun(c.Members[2], "station backup create backup.tar")
+	mustRun(c.Members[2], "station backup create --to backup.tar")
 	for _, object := range objects {
 		count(object, 2)
 		c.SaveSource(t, c.Members[0], object, script+" -- later")
@@ -75,11 +75,11 @@ func TestClusterBackup(t *testing.T) {
 		c.SaveSource(t, c.Members[0], "removed", script)
 		count("removed", 2)
 	}
-	mustRun(c.Members[1], "station backup restore backup.tar --yes")
+	mustRun(c.Members[1], "station restore --from backup.tar --yes")
 	checkRestored()
 
 	c.Members[2].Kill()
-	out, err := run(c.Members[0], "station backup create partial.tar")
+	out, err := run(c.Members[0], "station backup create --to partial.tar")
 	complete := err == nil && strings.Contains(out, "Backed up 4 objects") // c can fail over while the backup retries it
 	if !complete && (err == nil || !strings.Contains(out, "Not in the backup: c:")) {
 		t.Errorf("backup without the home of c: got %v and %q, want all objects or an error that names c", err, out)
@@ -89,6 +89,6 @@ func TestClusterBackup(t *testing.T) {
 	}
 
 	c = stationtest.NewCluster(t, 2)
-	mustRun(c.Members[1], "station backup restore backup.tar")
+	mustRun(c.Members[1], "station restore --from backup.tar")
 	checkRestored()
 }

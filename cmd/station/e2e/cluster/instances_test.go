@@ -81,10 +81,10 @@ func TestTenantsAcrossHomes(t *testing.T) {
 	c.want("DELETE", "/api/objects/room", "", "has_instances")
 	c.want("POST", "/api/cluster/move", `{"object_id":"room:ada.lobby","to_station":"station1"}`, "needs_script")
 
-	c.run("station backup create backup.tar")
+	c.run("station backup create --to backup.tar")
 	for _, restore := range []string{"room:ada.lobby", ""} {
 		c.want("POST", "/objects/room:ada.lobby", "", `"count":2`)
-		c.run("station backup restore backup.tar --yes " + restore)
+		c.run("station restore --from backup.tar --yes " + restore)
 		c.AwaitEqual(t, "room:ada.lobby")
 		c.Move(t, "room", c.Members[1])
 		c.want("GET", "/objects/room:ada.lobby", "", `"count":1,"note":"post 1"`)

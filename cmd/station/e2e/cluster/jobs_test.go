@@ -3,7 +3,6 @@
 package cluster_test
 
 import (
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -11,7 +10,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterJobsAreManaged checks that any station can list jobs and run them on the object's home, and that an imported object's jobs
+// TestClusterJobsAreManaged checks that any station can list jobs and run them on the object's home, and that a restored object's jobs
 // stay paused on every station until they are resumed.
 func TestClusterJobsAreManaged(t *testing.T) {
 	t.Parallel()
@@ -39,21 +38,17 @@ function work() state.incr("ran") end`)
 		t.Errorf("the job ran %d times", a.Count)
 	}
 
-	var whole []byte
-	if err := c.Export(home, "worker", func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
-		t.Fatal(err)
-	}
-	a = c.Request(http.MethodPut, other, "/api/objects/copy/import", string(whole))
-	if !strings.Contains(a.Body, `"waiting_schedules":1`) {
+	a = c.Request(http.MethodPut, other, "/api/restore?as=copy", c.Request(http.MethodGet, home, "/api/backup/worker", "").Body)
+	if !strings.Contains(a.Body, `"paused_jobs":1`) {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
 	c.Move(t, "copy", home)
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
-		t.Errorf("a paused import ran a job: %s", a.Body)
+		t.Errorf("a paused copy ran a job: %s", a.Body)
 	}
-	stationtest.Until(t, "the imported job is listed as stopped", listed("copy", "stopped"))
+	stationtest.Until(t, "the restored job is listed as stopped", listed("copy", "stopped"))
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"resume"}`); a.Status != http.StatusOK {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	stationtest.Until(t, "the imported job is scheduled", listed("copy", "waiting"))
+	stationtest.Until(t, "the restored job is scheduled", listed("copy", "waiting"))
 }

@@ -17,7 +17,7 @@ func TestClusterLargeObject(t *testing.T) {
 	rows := testenv.Size(50_000, 1_000_000)
 	c := stationtest.NewCluster(t, 2)
 	first := &stationtest.Station{Process: c.Members[0].Process, T: t}
-	first.Exchange(http.MethodPut, "/api/objects/large/import", stationtest.LargeArchive(rows), 0)
+	first.Restore("", stationtest.LargeBackup(rows))
 	lastRow := func(m *stationtest.Member) bool {
 		r := c.Request(http.MethodGet, m, fmt.Sprint("/objects/large?n=", rows-1), "")
 		return r.Status == http.StatusOK && strings.Contains(r.Body, `"paid":false`)

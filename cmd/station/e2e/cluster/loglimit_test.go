@@ -36,12 +36,12 @@ func TestClusterLogLimit(t *testing.T) {
 	awaitTrimmed := func() {
 		for _, m := range c.Running() {
 			stationtest.Until(t, m.ID+" has only the newest entries", func() bool {
-				export, err := readContents(c, m, "noisy") // fails if an entry occurs twice
-				if err != nil || len(export.calls) > 65 {
+				replica, err := readContents(c, m, "noisy") // fails if an entry occurs twice
+				if err != nil || len(replica.calls) > 65 {
 					return false
 				}
 				for n := entries - 40; n <= entries; n++ {
-					if !export.calls[fmt.Sprint(n)] {
+					if !replica.calls[fmt.Sprint(n)] {
 						return false
 					}
 				}

@@ -144,7 +144,7 @@ func (p *project) operate() {
 func (p *project) restore() stationtest.Result {
 	m := p.nextMember()
 	for first := true; ; first = false {
-		a := p.requestAt(m, http.MethodPut, "/api/backup?object=shop&replace=true", p.backup)
+		a := p.requestAt(m, http.MethodPut, "/api/restore?object=shop&replace=true", p.backup)
 		unusable := a.Status == http.StatusBadRequest || a.Status == http.StatusNotFound // a fault hit the backup
 		notStarted := first && a.Status == 0 && a.Retryable()
 		if unusable || notStarted || strings.Contains(a.Body, `"result"`) || p.sleep(200*time.Millisecond) {

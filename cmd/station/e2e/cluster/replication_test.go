@@ -128,13 +128,24 @@ func createLedger(c *stationtest.Cluster, t *testing.T, object string) string {
 	return object
 }
 
-// readContents exports a station's replica of an object and returns the exported contents.
+// readContents returns the contents of a station's replica of an object.
 func readContents(c *stationtest.Cluster, m *stationtest.Member, object string) (*contents, error) {
 	has := &contents{map[string]bool{}, map[string]bool{}}
-	return has, c.Export(m, object, func(r io.Reader) error { return archive.Read(r, has) })
+	stateErr := stationtest.ReadReplica(c, m, object, "state", func(page struct{ State map[string]any }) {
+		for key := range page.State {
+			has.keys[key] = true
+		}
+	})
+	var repeated error
+	logErr := stationtest.ReadReplica(c, m, object, "logs", func(page struct{ Logs []json.RawMessage }) {
+		for _, entry := range page.Logs {
+			repeated = cmp.Or(repeated, has.Entry(storage.Entry{Fields: entry}))
+		}
+	})
+	return has, cmp.Or(stateErr, logErr, repeated)
 }
 
-// contents holds the keys in an export and the call IDs in its log.
+// contents holds the keys of a replica or a conflict, and the call IDs in its log.
 type contents struct{ keys, calls map[string]bool }
 
 func (*contents) Begin(archive.Header) error         { return nil }

@@ -125,14 +125,20 @@ end`,
 			}
 		}
 	}()
-	stationtest.Shell(t, work, s.URL, stationtest.DeployBlock(t, "sh", "station backup create backup.tar"))
+	documented := func(command string) string {
+		if !strings.Contains(stationtest.Pages(t, "docs/how-to/backup.md")[0].Markdown, "\n"+command+"\n") {
+			t.Fatalf("the guide does not contain the command %q", command)
+		}
+		return command
+	}
+	stationtest.Shell(t, work, s.URL, documented("station backup create --to backup.tar"))
 	close(stop)
 	<-ended
 	s.Shutdown()
 
 	s = stationtest.LaunchIn(t, restored)
-	for _, command := range []string{"station backup verify backup.tar", "station backup restore backup.tar\n"} {
-		stationtest.Shell(t, work, s.URL, stationtest.DeployBlock(t, "sh", command))
+	for _, command := range []string{"station backup verify backup.tar", "station restore --from backup.tar"} {
+		stationtest.Shell(t, work, s.URL, documented(command))
 	}
 	var got struct{ A, B, File, Logged int }
 	r := stationtest.Send(t, c, "POST", s.URL+"/objects/count", "", nil)

@@ -267,7 +267,7 @@ func (s *shopRun) verifyBackup(work string, before []shopWrite) {
 	s.must(os.Mkdir(filepath.Join(work, "scripts"), 0o700))
 	station := stationtest.LaunchIn(s.t, work)
 	defer station.Shutdown()
-	if out, err := stationtest.RunCommands(s.t, station, work, "station backup restore backup.tar"); err != nil {
+	if out, err := stationtest.RunCommands(s.t, station, work, "station restore --from backup.tar"); err != nil {
 		s.t.Fatalf("%v: %s", err, out)
 	}
 	var ledger ledgerState

@@ -89,7 +89,7 @@ func badRequests() []badRequest {
 	for _, family := range [][]badRequest{
 		ids(), paths(), targets(), methods(), queries(), reads(), sources(),
 		bodies(), jsonTexts(), types(), forms(), badParts(), hosts(), origins(), headers(), framing(), badConnections(), ranges(), files(),
-		stateWrites(), fileChanges(), logQueries(), stations(), streams(), archives(),
+		stateWrites(), fileChanges(), logQueries(), stations(), streams(),
 	} {
 		all = append(all, family...)
 	}
@@ -576,18 +576,14 @@ func streams() []badRequest {
 	)
 }
 
-// archives returns exports and imports that must be rejected.
+// archives returns backups and restores that must be rejected.
 func archives() []badRequest {
-	n := 0 // each request uses its own object, because imports of the same object are mutually exclusive
-	put := func(body string, headers ...string) string {
-		n++
-		return requestOf("PUT", "/api/objects/made"+strconv.Itoa(n)+"/import", body, headers...)
-	}
+	put := func(body string, headers ...string) string { return requestOf("PUT", "/api/restore", body, headers...) }
 	zeros := strings.Repeat("\x00", 1024)
 	all := each("archive", []string{
 		"", "x", "\x00", zeros, zeros[:512], strings.Repeat("\xff", 1024), strings.Repeat("x", 100_000), "PK\x03\x04" + zeros,
 		"\x1f\x8b\x08\x00" + zeros, "function GET() end", "{}",
-	}, func(text string) badRequest { return bad("", put(text), 400, "bad_archive") })
+	}, func(text string) badRequest { return bad("", put(text), 400, "bad_backup") })
 	for _, h := range []tar.Header{
 		{Name: "../../etc/passwd"}, {Name: "/etc/passwd"}, {Name: "files/../../x"}, {Name: "source.lua"}, {Name: "object.tsv"},
 		{Name: "end.tsv"}, {Name: "x"}, {Name: strings.Repeat("n/", 2000)},
@@ -597,8 +593,8 @@ func archives() []badRequest {
 		{Name: "x", Typeflag: tar.TypeChar}, {Name: "x", Typeflag: tar.TypeBlock}, {Name: "x", Typeflag: tar.TypeFifo},
 		{Name: "x/", Typeflag: tar.TypeDir},
 	} {
-		all = append(all, bad("an archive of "+short(h.Name)+" of type "+short(string(h.Typeflag)), put(tarOf(h, "")), 400, "bad_archive"),
-			bad("half an archive of "+short(h.Name)+" of type "+short(string(h.Typeflag)), put(tarOf(h, "")[:300]), 400, "bad_archive"))
+		all = append(all, bad("an archive of "+short(h.Name)+" of type "+short(string(h.Typeflag)), put(tarOf(h, "")), 400, "bad_backup"),
+			bad("half an archive of "+short(h.Name)+" of type "+short(string(h.Typeflag)), put(tarOf(h, "")[:300]), 400, "bad_backup"))
 	}
 	all = append(all, each("type of an archive", []string{
 		"text/plain", "application/json", "application/zip", "application/gzip", "x", "multipart/form-data; boundary=b",
@@ -606,35 +602,36 @@ func archives() []badRequest {
 	}, func(text string) badRequest {
 		return bad("", put(zeros, "Content-Type: "+text), 415, "unsupported_content_type")
 	})...)
-	all = append(all, byCode("export", map[string][]string{
+	all = append(all, byCode("backup", map[string][]string{
 		"unknown_parameter": {"x=1", "limit=1", "prefix=a", "key=touched", "import=true", "source=true", "file=f", "version=1"},
 		"bad_query":         {"%", "a=%ff"},
 	}, func(code, text string) badRequest {
-		return bad("", getOf("/api/objects/target/export?"+text), 400, code)
+		return bad("", getOf("/api/backup/target?"+text), 400, code)
+	})...)
+	all = append(all, byCode("restore", map[string][]string{
+		"unknown_parameter": {"x=1", "source=true", "backup_id=x"},
+		"bad_object_id":     {"as=..%2fmade", "object=..%2fmade", "as=made@elsewhere", "object=*", "object=a:*b"},
+		"bad_parameter":     {"as=", "object=", "object=a:*&as=made"},
+	}, func(code, text string) badRequest {
+		return bad("", requestOf("PUT", "/api/restore?"+text, zeros), 400, code)
 	})...)
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
-		all = append(all, bad(method+" of an export", requestOf(method, "/api/objects/target/export", zeros), 405, "method_not_allowed"))
+		all = append(all, bad(method+" of a backup", requestOf(method, "/api/backup/target", zeros), 405, "method_not_allowed"))
 	}
-	for _, method := range []string{"GET", "POST", "PATCH", "DELETE"} {
-		all = append(all, bad(method+" of an import", requestOf(method, "/api/objects/made/import", zeros), 405, "method_not_allowed"))
+	for _, method := range []string{"GET", "PATCH", "DELETE"} {
+		all = append(all, bad(method+" of a restore", requestOf(method, "/api/restore", zeros), 405, "method_not_allowed"))
 	}
 	return append(all,
-		bad("an export of a missing object", getOf("/api/objects/absent/export"), 404, "not_found"),
-		bad("an export with a bad ID", getOf("/api/objects/..%2ftarget/export"), 400, "bad_object_id"),
-		bad("an export of an unknown station", getOf("/api/objects/target@elsewhere/export"), 404, "no_such_station"),
-		bad("an export in HTTP/1.0", "GET /api/objects/target/export HTTP/1.0\r\nHost: localhost\r\n\r\n", 403, "operators_only"),
-		bad("an export from a foreign Host", getOf("/api/objects/target/export", "Host: evil.example"), 403, "unknown_host"),
-		bad("an import with an existing ID", requestOf("PUT", "/api/objects/target/import", zeros), 409, "object_exists"),
-		bad("an import with a bad ID", requestOf("PUT", "/api/objects/..%2fmade/import", zeros), 400, "bad_object_id"),
-		bad("an import on an unknown station", requestOf("PUT", "/api/objects/made@elsewhere/import", zeros), 404, "no_such_station"),
-		bad("an import from another site", put(zeros, "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("an import with an unknown parameter",
-			requestOf("PUT", "/api/objects/made/import?force=true", zeros), 400, "unknown_parameter"),
-		bad("an import with source=true", requestOf("PUT", "/api/objects/made/import?source=true", zeros), 400, "unknown_parameter"),
-		bad("a compressed import", put(zeros, "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
-		bad("an import with malformed chunks", put("x\r\n", "Transfer-Encoding: chunked"), 400, "bad_body"),
-		cutShort(bad("an import shorter than its Content-Length", put(zeros[:100], "Content-Length: 1024"), 400, "bad_body")),
-		cutShort(bad("an import whose chunks end early", put(chunk(zeros[:100]), "Transfer-Encoding: chunked"), 400, "bad_body")),
+		bad("a backup of a missing object", getOf("/api/backup/absent"), 404, "not_found"),
+		bad("a backup with a bad ID", getOf("/api/backup/..%2ftarget"), 400, "bad_object_id"),
+		bad("a backup of a replica", getOf("/api/backup/target@elsewhere"), 400, "bad_object_id"),
+		bad("a backup in HTTP/1.0", "GET /api/backup/target HTTP/1.0\r\nHost: localhost\r\n\r\n", 403, "operators_only"),
+		bad("a backup from a foreign Host", getOf("/api/backup/target", "Host: evil.example"), 403, "unknown_host"),
+		bad("a restore from another site", put(zeros, "Origin: http://evil.example"), 403, "cross_origin"),
+		bad("a compressed backup", put(zeros, "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
+		bad("a restore with malformed chunks", put("x\r\n", "Transfer-Encoding: chunked"), 400, "bad_body"),
+		cutShort(bad("a restore shorter than its Content-Length", put(zeros[:100], "Content-Length: 1024"), 400, "bad_body")),
+		cutShort(bad("a restore whose chunks end early", put(chunk(zeros[:100]), "Transfer-Encoding: chunked"), 400, "bad_body")),
 	)
 }
 

@@ -49,14 +49,20 @@ func TestBadRequests(t *testing.T) {
 	}
 	close(queue)
 	var workers sync.WaitGroup
+	check := func(r badRequest) {
+		if problem := sendBad(s, r); problem != "" {
+			t.Errorf("%s: %s", r.Name, problem)
+		}
+	}
 	for range 4 {
 		workers.Go(func() {
 			for r := range queue {
-				if problem := sendBad(s, r); problem != "" {
-					t.Errorf("%s: %s", r.Name, problem)
-				}
+				check(r)
 			}
 		})
+	}
+	for _, r := range archives() { // a station runs only one restore at a time
+		check(r)
 	}
 	workers.Wait()
 	t.Logf("%d requests", len(all))

@@ -138,7 +138,11 @@ func (v *dryRunTester) compare(n int, a *siteRequest) {
 		objects = v.all
 	}
 	before := v.everything(objects)
+	written := journalMetric.FindString(v.get("/metrics"))
 	tried := v.dryRun(a, draft)
+	if now := journalMetric.FindString(v.get("/metrics")); now != written || now == "" {
+		v.T.Errorf("%d: the dry run of %v changed %q to %q", n, a, written, now)
+	}
 	if after := v.everything(objects); !maps.Equal(after, before) {
 		for what := range after {
 			if after[what] != before[what] {
@@ -281,15 +285,19 @@ func (v *dryRunTester) objects() (all []string) {
 const called = "basics_counter"
 
 // callMetrics matches the metrics that are affected by calls. The other metrics describe processes, connections and disks.
-var callMetrics = regexp.MustCompile(`(?m)^station_(call|commit|vms|warm_bytes|script|storage_journal_written).*$`)
+var callMetrics = regexp.MustCompile(`(?m)^station_(call|commit|vms|warm_bytes|script).*$`)
 
-// everything returns a snapshot of the station's visible state, including all data of the given objects. It requests the exports first,
-// because an export waits for the object's last call to finish.
+// journalMetric matches the number of bytes written. It is not part of a snapshot, whose backups write to the audit log.
+var journalMetric = regexp.MustCompile(`(?m)^station_storage_journal_written.*$`)
+
+// everything returns a snapshot of the station's visible state, including all data of the given objects. It requests the backups first,
+// because a backup waits for the object's last call to finish.
 func (v *dryRunTester) everything(objects []string) map[string]string {
 	v.T.Helper()
 	all := map[string]string{}
 	for _, o := range objects {
-		for _, what := range []string{"export", "status", "calls"} {
+		all["backup of "+o], _, _ = strings.Cut(v.get("/api/backup/"+o), "manifest.json") // the manifest has the time
+		for _, what := range []string{"status", "calls"} {
 			all[what+" of "+o] = v.get("/api/objects/" + o + "/" + what)
 		}
 	}

@@ -101,7 +101,7 @@ func visit(t *testing.T, s *stationtest.Station, c *http.Client, address string)
 	for _, op := range slices.Concat(documentedOperations(t, s), aliasRequests) {
 		method, target, _ := strings.Cut(op.name, " ")
 		target, _, _ = strings.Cut(target, " ")
-		target = strings.NewReplacer("{n}", "1", "{name}", "note", "{token}", "t").Replace(target)
+		target = strings.NewReplacer("{n}", "1", "{name}", "note", "{token}", "t", "{selector}", "closed").Replace(target)
 		for _, id := range []string{"open", "closed", "missing"} {
 			address := address + strings.Replace(target, "{id}", id, 1)
 			r := stationtest.Send(t, c, method, address, strings.Replace(op.body, "{id}", id, 1), nil)

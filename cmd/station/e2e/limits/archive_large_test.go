@@ -36,11 +36,11 @@ func TestArchives(t *testing.T) {
 	onTSV.Exchange(http.MethodPut, "/api/objects/awkward/source", bytes.NewReader(text), 0, "Content-Type", "application/json")
 	onTSV.Fetch(http.MethodPost, "/objects/awkward", nil, http.StatusNoContent)
 	onTSV.Fetch(http.MethodDelete, "/objects/awkward", nil, http.StatusNoContent)
-	first := onTSV.Fetch(http.MethodGet, "/api/objects/awkward/export", nil, http.StatusOK)
-	onBolt.Fetch(http.MethodPut, "/api/objects/moved/import", bytes.NewReader(first), http.StatusOK)
-	second := onBolt.Fetch(http.MethodGet, "/api/objects/moved/export", nil, http.StatusOK)
-	onTSV.Fetch(http.MethodPut, "/api/objects/back/import", bytes.NewReader(second), http.StatusOK)
-	third := onTSV.Fetch(http.MethodGet, "/api/objects/back/export", nil, http.StatusOK)
+	first := onTSV.Fetch(http.MethodGet, "/api/backup/awkward", nil, http.StatusOK)
+	onBolt.Restore("?as=moved", bytes.NewReader(first))
+	second := onBolt.Fetch(http.MethodGet, "/api/backup/moved", nil, http.StatusOK)
+	onTSV.Restore("?as=back", bytes.NewReader(second))
+	third := onTSV.Fetch(http.MethodGet, "/api/backup/back", nil, http.StatusOK)
 	want := parts(t, first)
 	if len(want) < 8 {
 		t.Fatalf("got archive entries %v, want at least 8", want)
@@ -55,14 +55,14 @@ func TestArchives(t *testing.T) {
 			t.Errorf("%s: got %q, want 0.1", object, got)
 		}
 		s.Fetch(http.MethodPost, "/objects/"+object, nil, http.StatusNoContent)
-		s.Fetch(http.MethodPut, "/api/objects/"+object+"/import", bytes.NewReader(first), http.StatusConflict)
-		s.Fetch(http.MethodPut, "/api/objects/cut/import", bytes.NewReader(first[:len(first)/2]), http.StatusBadRequest)
+		s.Fetch(http.MethodPut, "/api/restore?as="+object, bytes.NewReader(first), http.StatusConflict)
+		s.Fetch(http.MethodPut, "/api/restore?as=cut", bytes.NewReader(first[:len(first)/2]), http.StatusBadRequest)
 		s.Fetch(http.MethodGet, "/objects/cut", nil, http.StatusNotFound)
 		s.Shutdown()
 	}
 }
 
-// TestLargeArchive pipes the export of an object with ten large files into an import on the same station. No process may buffer the data.
+// TestLargeArchive pipes the backup of an object with ten large files into a restore on the same station. No process may buffer the data.
 func TestLargeArchive(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	if err := os.WriteFile(filepath.Join(scripts, "large.lua"), []byte("function GET() end"), 0o600); err != nil {
@@ -70,12 +70,12 @@ func TestLargeArchive(t *testing.T) {
 	}
 	s := stationtest.LaunchIn(t, work)
 	move := func(to string) {
-		res, err := stationtest.NewClient(t).Get(s.URL + "/api/objects/large/export")
+		res, err := stationtest.NewClient(t).Get(s.URL + "/api/backup/large")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
-		s.Exchange(http.MethodPut, "/api/objects/"+to+"/import", res.Body, 0)
+		s.Restore("?as="+to, res.Body)
 	}
 	putTen(s, "large", 1<<20) // warm-up, to exclude one-time allocations
 	move("settled")
@@ -83,7 +83,7 @@ func TestLargeArchive(t *testing.T) {
 	before, peaks := memoryOf(s), resetPeaks(s)
 	began := time.Now()
 	move("moved")
-	t.Logf("exporting and importing %d MiB took %v", 10*eachFile>>20, time.Since(began).Round(time.Millisecond))
+	t.Logf("backing up and restoring %d MiB took %v", 10*eachFile>>20, time.Since(began).Round(time.Millisecond))
 	checkGrowth(s, "an archive", before, peaks())
 	readTen(s, "moved", eachFile)
 	s.Shutdown()

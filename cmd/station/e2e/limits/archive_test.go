@@ -30,10 +30,10 @@ end
 function DELETE() state.delete("gone") files.delete("gone") log.error("deleted") end
 function GET() return tostring(state.get("number")) end`
 
-// importTraces matches what an import under another ID changes: its note in the history, the number of keys, and the versions' paths.
+// importTraces matches what a restore under another ID changes: its note in the history, the number of keys, and the versions' paths.
 var importTraces = regexp.MustCompile(`(?m)^(.*past\+@|keys\t).*\n| path=.*`)
 
-// parts returns the entries of an archive, except object.tsv, which identifies the commit.
+// parts returns the entries of the only object in a backup, except object.tsv, which identifies the commit.
 func parts(t *testing.T, archive []byte) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -49,16 +49,16 @@ func parts(t *testing.T, archive []byte) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if h.Name != "object.tsv" {
-			all[h.Name] = importTraces.ReplaceAllString(string(text), "")
+		if path := strings.SplitN(h.Name, "/", 3); len(path) == 3 && path[2] != "object.tsv" {
+			all[path[2]] = importTraces.ReplaceAllString(string(text), "")
 		}
 	}
 	return all
 }
 
-// TestImportKilled kills the storage plugin, and then the kernel, in the middle of an import. The import must leave nothing behind, and
-// the next import must succeed.
-func TestImportKilled(t *testing.T) {
+// TestRestoreKilled kills the storage plugin, and then the kernel, in the middle of a restore. The restore must leave nothing behind, and
+// the next restore must succeed.
+func TestRestoreKilled(t *testing.T) {
 	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
 	if err := os.WriteFile(filepath.Join(scripts, "awkward.lua"), []byte(awkward), 0o600); err != nil {
@@ -66,17 +66,22 @@ func TestImportKilled(t *testing.T) {
 	}
 	s := stationtest.LaunchIn(t, work)
 	s.Fetch(http.MethodPost, "/objects/awkward", nil, http.StatusNoContent)
-	whole := s.Fetch(http.MethodGet, "/api/objects/awkward/export", nil, http.StatusOK)
+	s.Fetch(http.MethodPut, "/api/objects/awkward/files/large", bytes.NewReader(make([]byte, 5<<20)), http.StatusCreated)
+	whole := s.Fetch(http.MethodGet, "/api/backup/awkward", nil, http.StatusOK)
+	isStaged := func() bool {
+		found, _ := filepath.Glob(filepath.Join(work, "data/files/station.internal.*/*-0")) // the pattern is valid
+		return len(found) > 0
+	}
 	c := stationtest.NewClient(t)
 	for _, victim := range []string{"storage", "kernel"} {
-		w, result := beginImport(s, c, "half", whole[:len(whole)-2048]) // everything but the last 2 KiB
-		stationtest.Until(t, "the import runs", func() bool {
+		w, result := beginRestore(s, c, "half", whole[:len(whole)-2048]) // everything but the last 2 KiB
+		stationtest.Until(t, "a part of the backup is staged", func() bool {
 			select {
 			case err := <-result:
-				t.Fatalf("the import returned before the upload was complete: %v", err)
+				t.Fatalf("the restore returned before the upload was complete: %v", err)
 			default:
 			}
-			return importRuns(s, c, "half")
+			return isStaged()
 		})
 		if storage := s.PluginPID("storage-tsv"); victim == "kernel" {
 			s.Kill()
@@ -90,7 +95,7 @@ func TestImportKilled(t *testing.T) {
 		}
 		_ = w.CloseWithError(errors.New("client disconnected"))
 		if err := <-result; err == nil {
-			t.Errorf("the import succeeded although the %s was killed", victim)
+			t.Errorf("the restore succeeded although the %s was killed", victim)
 		}
 		if victim == "kernel" {
 			s = stationtest.LaunchIn(t, work)
@@ -99,22 +104,23 @@ func TestImportKilled(t *testing.T) {
 			return stationtest.Get(t.Context(), c, s.URL+"/health/ready").Status == http.StatusOK
 		})
 		s.Fetch(http.MethodGet, "/objects/half", nil, http.StatusNotFound)
+		stationtest.Until(t, "the staged part is deleted", func() bool { return !isStaged() })
 	}
-	s.Fetch(http.MethodPut, "/api/objects/half/import", bytes.NewReader(whole), http.StatusOK)
-	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/api/objects/half/export", nil, http.StatusOK))); d != "" {
-		t.Errorf("the next import (-want +got):\n%s", d)
+	s.Restore("?as=half", bytes.NewReader(whole))
+	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/api/backup/half", nil, http.StatusOK))); d != "" {
+		t.Errorf("the next restore (-want +got):\n%s", d)
 	}
 	s.Shutdown()
 }
 
-// beginImport starts an import and sends begun, the first part of an archive. The caller writes the rest to w. The result channel
-// receives nil if the import succeeds.
-func beginImport(s *stationtest.Station, c *http.Client, object string, begun []byte) (w *io.PipeWriter, result <-chan error) {
+// beginRestore starts a restore and sends begun, the first part of a backup. The caller writes the rest to w. The result channel
+// receives nil if the station accepts the backup.
+func beginRestore(s *stationtest.Station, c *http.Client, object string, begun []byte) (w *io.PipeWriter, result <-chan error) {
 	r, w := io.Pipe()
 	failed := make(chan error, 1)
 	go func() {
 		defer r.Close() //nolint:errcheck // closing a pipe cannot fail
-		req, err := http.NewRequest(http.MethodPut, s.URL+"/api/objects/"+object+"/import", r)
+		req, err := http.NewRequest(http.MethodPut, s.URL+"/api/restore?as="+object, r)
 		if err != nil {
 			failed <- err
 			return
@@ -130,20 +136,4 @@ func beginImport(s *stationtest.Station, c *http.Client, object string, begun []
 	}()
 	_, _ = w.Write(begun) // a failure is reported through result
 	return w, failed
-}
-
-// importRuns reports whether the object is being imported, which it detects by trying to delete the object.
-func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
-	s.T.Helper()
-	req, err := http.NewRequest(http.MethodDelete, s.URL+"/api/objects/"+object+"", nil)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	res, err := c.Do(req)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
-	b, err := io.ReadAll(res.Body)
-	return err == nil && strings.Contains(string(b), "import_in_progress")
 }

@@ -79,13 +79,13 @@ func TestBackupUnderLoad(t *testing.T) {
 		before[i] = counts[i].Load()
 	}
 	file := filepath.Join(dir, "backup.tar")
-	runMeasured(t, s, "backup", "create", file)
+	runMeasured(t, s, "backup", "create", "--to", file)
 	stop.Store(true)
 	writers.Wait()
 	s.Shutdown()
 
 	s = launchWithOnly(t, t.TempDir(), nil)
-	runMeasured(t, s, "backup", "restore", file)
+	runMeasured(t, s, "restore", "--from", file)
 	var requests int64
 	for i := range clients {
 		requests += counts[i].Load() - before[i]

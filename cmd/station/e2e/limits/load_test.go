@@ -4,6 +4,7 @@ package limits_test
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,15 +16,13 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestLargeObjectLoads imports a large object, loads it after a restart, exports it and rewrites part of it. Another object must remain
-// available throughout. At full size, the test also checks how much memory the processes retain.
+// TestLargeObjectLoads restores a large object, loads it after a restart, backs it up and rewrites part of it. Another object must
+// remain available throughout. At full size, the test also checks how much memory the processes retain.
 func TestLargeObjectLoads(t *testing.T) {
 	rows := testenv.Size(20_000, 1_000_000)
 	work, _ := stationtest.WorkDir(t)
 	s := stationtest.LaunchIn(t, work)
-	peaks := during(s, "import", func() {
-		s.Exchange(http.MethodPut, "/api/objects/large/import", stationtest.LargeArchive(rows), 0)
-	})
+	peaks := during(s, "restore", func() { s.Restore("", stationtest.LargeBackup(rows)) })
 	wantSmallStorage(t, peaks)
 	s.Shutdown()
 	file, err := os.Stat(filepath.Join(work, "data/state/large/base.tsv"))
@@ -46,14 +45,23 @@ func TestLargeObjectLoads(t *testing.T) {
 			t.Error("the limit is 3.5 times the data on disk")
 		}
 	}
-	export := func() string { return s.Exchange(http.MethodGet, "/api/objects/large/export", nil, 0) }
-	wantSmallStorage(t, during(s, "export", func() { export() }))
+	backUp := func() map[string]string {
+		client := stationtest.NewClient(t)
+		client.Timeout = 10 * time.Minute
+		res, err := client.Get(s.URL + "/api/backup/large")
+		if err != nil || res.StatusCode != http.StatusOK {
+			t.Fatalf("the backup failed: %v, %v", res, err)
+		}
+		defer res.Body.Close() //nolint:errcheck // read-only
+		return entryHashes(t, res.Body)
+	}
+	wantSmallStorage(t, during(s, "backup", func() { backUp() }))
 	during(s, "rewriting a quarter", func() {
 		for n := 0; n < rows/4; n += 1000 {
 			s.Fetch(http.MethodPost, fmt.Sprint("/objects/large?n=", n), nil, http.StatusNoContent)
 		}
 	})
-	exported := export()
+	saved := backUp()
 	if stationtest.Strict {
 		during(s, "settling", func() {
 			stationtest.Until(t, "storage has returned its memory", func() bool { return memoryOf(s)["storage-tsv"] < smallStorage })
@@ -64,8 +72,8 @@ func TestLargeObjectLoads(t *testing.T) {
 	s = stationtest.LaunchIn(t, work)
 	wantRow(s, rows/4-1, `"paid":true`)
 	wantRow(s, rows/4, `"paid":false`)
-	if export() != exported {
-		t.Error("the export is different after a restart")
+	if !maps.Equal(backUp(), saved) {
+		t.Error("the backup is different after a restart")
 	}
 	s.Shutdown()
 }

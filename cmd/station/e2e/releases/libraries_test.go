@@ -36,7 +36,7 @@ func TestPublishedLibraries(t *testing.T) {
 	}
 	files := libraryProject(t)
 
-	// The files of Penlight that need a C library must not block a deployment, a backup or an import.
+	// The files of Penlight that need a C library must not block a deployment, a backup or a restore.
 	work, _ := emptyWorkDir(t)
 	must(t, stationtest.WriteNew(filepath.Join(work, "station.hcl"), "watch = false\n"))
 	s := stationtest.LaunchIn(t, work)
@@ -45,9 +45,9 @@ func TestPublishedLibraries(t *testing.T) {
 	s.Shutdown()
 	s = stationtest.LaunchIn(t, work)
 	compare(s, "app")
-	stationtest.Shell(t, work, s.URL, "station export app && station backup create backup.tar")
+	stationtest.Shell(t, work, s.URL, "station backup create app --to app.tar && station backup create --to backup.tar")
 	s.Shutdown()
-	for _, command := range []string{"station import app.tar", "station backup restore backup.tar"} {
+	for _, command := range []string{"station restore --from app.tar", "station restore --from backup.tar"} {
 		other, _ := emptyWorkDir(t)
 		s = stationtest.LaunchIn(t, other)
 		stationtest.Shell(t, work, s.URL, command)

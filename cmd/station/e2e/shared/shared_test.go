@@ -170,18 +170,18 @@ func TestInstancesOnTwoStations(t *testing.T) {
 	a.await("GET", "/api/objects/cart", 404, "")
 }
 
-// TestImportThroughAnotherStation also deletes an object, which both stations apply, and creates it again.
-func TestImportThroughAnotherStation(t *testing.T) {
+// TestRestoreThroughAnotherStation also deletes an object, which both stations apply, and creates it again.
+func TestRestoreThroughAnotherStation(t *testing.T) {
 	t.Parallel()
 	front, home := drainedPair(t, "", "big.lua", `function POST() files.put("f", ("x"):rep(3e6)); schedule.after(3600, "f") end
 		function f() end
 		function GET() return { size = #files.get("f") } end`)
 	front.await("POST", "/objects/big", 204, "")
-	front.wantOutput(true, "", "export", "big", "big.tar")
-	front.wantOutput(false, "already exists", "import", "big.tar")
+	front.wantOutput(true, "", "backup", "create", "big", "--to", "big.tar")
+	front.wantOutput(false, "--yes", "restore", "--from", "big.tar")
 	for range 3 {
 		front.wantOutput(true, "", "rm", "big", "--yes")
-		front.wantOutput(true, "waiting jobs: 1", "import", "big.tar")
+		front.wantOutput(true, "Jobs are paused", "restore", "--from", "big.tar")
 		home.await("GET", "/objects/big", 200, `"size":3000000`)
 	}
 }
@@ -210,7 +210,7 @@ func TestScheduledBackupRunsOnce(t *testing.T) {
 	}
 	stationtest.Until(t, "there is a backup", func() bool { return backups() > 0 })
 	front.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
-	home.wantOutput(true, "", "backup", "restore", "--at", "latest", "--yes") // front reads it, and sends it back to home
+	home.wantOutput(true, "", "restore", "--backup", "latest", "--yes") // front reads it, and sends it back to home
 	front.await("GET", ledgerPath, 200, `"count":0`)
 	if n := backups(); n != 1 {
 		t.Errorf("the stations made %d backups", n)

@@ -1,8 +1,12 @@
 package stationtest
 
 import (
+	"archive/tar"
+	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"time"
 
@@ -11,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// largeScript is the script of LargeArchive. GET returns row n, and POST rewrites 1,000 rows, starting at row n.
+// largeScript is the script of LargeBackup. GET returns row n, and POST rewrites 1,000 rows, starting at row n.
 const largeScript = `
 local function key(n) return string.format("invoice/%07d", n) end
 function GET(request) return state.get(key(tonumber(request.n))) end
@@ -23,12 +27,65 @@ function POST(request)
   end
 end`
 
-// LargeArchive streams the archive of an object whose rows are numbered from 0 and take up 216 bytes each on disk. A GET request with the
-// parameter n returns row n, and a POST request marks 1,000 rows as paid, starting at row n.
-func LargeArchive(rows int) io.Reader {
+// Restore restores a backup, and fails the test unless that succeeds. The query is empty or starts with "?".
+func (s *Station) Restore(query string, backup io.Reader) {
+	s.T.Helper()
+	req, err := http.NewRequestWithContext(s.T.Context(), http.MethodPut, s.URL+"/api/restore"+query, backup)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	c := NewClient(s.T)
+	c.Timeout = 10 * time.Minute // large transfers can be slow
+	res, err := c.Do(req)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
+	if events, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(events), `"result"`) {
+		s.T.Fatalf("the restore failed: %d %s, %v", res.StatusCode, events, err)
+	}
+}
+
+// LargeBackup streams a backup of the object "large", whose rows are numbered from 0 and take up 216 bytes each on disk. A GET request
+// with the parameter n returns row n, and a POST request marks 1,000 rows as paid, starting at row n.
+func LargeBackup(rows int) io.Reader {
+	export := streamOf(func(w io.Writer) error { return writeLarge(w, rows) })
+	return streamOf(func(w io.Writer) error { return wrapLarge(w, export) })
+}
+
+func streamOf(write func(io.Writer) error) io.Reader {
 	r, w := io.Pipe()
-	go func() { w.CloseWithError(writeLarge(w, rows)) }()
+	go func() { w.CloseWithError(write(w)) }()
 	return r
+}
+
+// wrapLarge writes a backup that holds the output of writeLarge.
+func wrapLarge(w io.Writer, export io.Reader) error {
+	sum := sha256.New()
+	out := tar.NewWriter(io.MultiWriter(w, sum))
+	var failed error
+	add := func(name string, size int64, content io.Reader) {
+		err := out.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatPAX})
+		if err == nil {
+			_, err = io.Copy(out, content)
+		}
+		failed = errors.Join(failed, err, out.Flush())
+	}
+	addText := func(name, text string) { add(name, int64(len(text)), strings.NewReader(text)) }
+	addText("format", "dbbasic station backup 1\n")
+	for entries := tar.NewReader(export); ; {
+		h, err := entries.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return err
+		}
+		add("objects/large/"+h.Name, h.Size, entries)
+	}
+	addText("deployments.json", "null")
+	addText("manifest.json", `{"time":"2026-01-01T00:00:00Z","only":"large","objects":[{"id":"large","path":"large.lua"}]}`)
+	addText("sha256", fmt.Sprintf("%x  -\n", sum.Sum(nil)))
+	return errors.Join(failed, out.Close())
 }
 
 func writeLarge(w io.Writer, rows int) error {

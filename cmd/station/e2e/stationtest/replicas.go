@@ -1,19 +1,21 @@
 package stationtest
 
 import (
-	"archive/tar"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/dbbasic/station/sdk/id"
 )
 
-// AwaitEqual waits until an object's exports have the same state, files and log on all stations.
+// AwaitEqual waits until an object has the same state, history, files, log and versions on all stations.
 func (c *Cluster) AwaitEqual(t *testing.T, object string) {
 	t.Helper()
 	var last []string
@@ -22,7 +24,7 @@ func (c *Cluster) AwaitEqual(t *testing.T, object string) {
 			t.Logf("the replicas of %s are %s", object, strings.Join(last, "\n"))
 		}
 	}()
-	var began time.Time // start of the last round of exports, which takes seconds for a large object
+	var began time.Time // start of the last round of reads, which takes seconds for a large object
 	took := Until(t, "all replicas of "+object+" are equal", func() bool {
 		last, began = nil, time.Now()
 		for _, m := range c.Members {
@@ -33,42 +35,46 @@ func (c *Cluster) AwaitEqual(t *testing.T, object string) {
 	Within(t, "all replicas of "+object+" are equal", took-time.Since(began), 5*time.Second)
 }
 
-// Digest returns a summary of the parts of an object's export that all replicas share.
+// Digest returns a summary of m's replica of an object.
 func (c *Cluster) Digest(m *Member, object string) string {
+	parts := []string{"state", "history", "files", "logs"}
+	if !id.Object(object).IsInstance() {
+		parts = append(parts, "versions")
+	}
 	sums := ""
-	err := c.Export(m, object, func(r io.Reader) error {
-		for parts := tar.NewReader(r); ; {
-			h, err := parts.Next()
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			sum := sha256.New()
-			if err == nil {
-				_, err = io.Copy(sum, parts)
-			}
-			if err != nil {
-				return err
-			}
-			if h.Name != "object.tsv" { // contains counters that are local to each station
-				sums += fmt.Sprintf("%s %d %.4x ", h.Name, h.Size, sum.Sum(nil))
-			}
+	for _, part := range parts {
+		sum, size := sha256.New(), 0
+		err := ReadReplica(c, m, object, part, func(page map[string]json.RawMessage) {
+			delete(page, "next_cursor")          // may be local to the station
+			n, _ := fmt.Fprintf(sum, "%s", page) // never fails
+			size += n
+		})
+		if err != nil {
+			return m.ID + ": " + err.Error()
 		}
-	})
-	if err != nil {
-		return m.ID + ": " + err.Error()
+		sums += fmt.Sprintf("%s %d %.4x ", part, size, sum.Sum(nil))
 	}
 	return sums
 }
 
-// Export exports m's replica of an object and passes the archive to the read function.
-func (c *Cluster) Export(m *Member, object string, read func(io.Reader) error) error {
-	resp, err := c.Client.Get(*m.At.Load() + "/api/objects/" + object + "@" + m.ID + "/export")
-	if err != nil {
-		return err
+// ReadReplica calls read with each page of a listing, such as "state" or "logs", of m's replica of an object.
+func ReadReplica[Page any](c *Cluster, m *Member, object, part string, read func(Page)) error {
+	for query := (url.Values{"limit": {"1000"}}); ; {
+		a := c.Request(http.MethodGet, m, "/api/objects/"+object+"@"+m.ID+"/"+part+"?"+query.Encode(), "")
+		if a.Status != http.StatusOK {
+			return fmt.Errorf("reading the %s of %s: %d %s", part, object, a.Status, a.Body)
+		}
+		var page Page
+		var next struct {
+			Cursor string `json:"next_cursor"`
+		}
+		if err := errors.Join(json.Unmarshal([]byte(a.Body), &page), json.Unmarshal([]byte(a.Body), &next)); err != nil {
+			return err
+		}
+		read(page)
+		if next.Cursor == "" {
+			return nil
+		}
+		query.Set("cursor", next.Cursor)
 	}
-	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
-	if resp.StatusCode != http.StatusOK {
-		return errors.New(resp.Status)
-	}
-	return read(resp.Body)
 }

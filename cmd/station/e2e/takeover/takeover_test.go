@@ -241,7 +241,7 @@ func TestBackupScheduleAfterTakeover(t *testing.T) {
 	})
 	s.Shutdown()
 	s = launch(t, settings, nil)
-	s.await("station backup run", "Saved the backup")
+	s.await("station backup create", "Saved the backup")
 	if out := s.run("station backup ls -o tsv"); strings.Count(out, "\tgood\t") != 2 {
 		t.Errorf("want two good backups, got:\n%s", out)
 	}
@@ -292,10 +292,10 @@ func TestMigrateStorage(t *testing.T) {
 	postgres := stationtest.PostgresConfig(pgtest.Database(t))
 	for _, settings := range []string{postgres, ""} {
 		backup := filepath.Join(t.TempDir(), "migration.tar")
-		s.run("station backup create " + backup)
+		s.run("station backup create --to " + backup)
 		s.Shutdown()
 		s = launch(t, settings, nil)
-		s.run("station backup restore " + backup)
+		s.run("station restore --from " + backup)
 		if settings == postgres { // the restored objects must survive a takeover too
 			s.Shutdown()
 			s = launch(t, settings, nil)
@@ -355,10 +355,10 @@ func TestManyTenants(t *testing.T) {
 	s.await(totals, `"count":500,"sum":500`)
 
 	backup := filepath.Join(t.TempDir(), "salons.tar")
-	s.run("station backup create " + backup)
+	s.run("station backup create --to " + backup)
 	s.Shutdown()
 	s = launch(t, stationtest.PostgresConfig(pgtest.Database(t)), nil)
-	s.run("station backup restore " + backup + "\nstation jobs resume --all")
+	s.run("station restore --from " + backup + "\nstation jobs resume --all")
 	s.want("station jobs resume --all", "No jobs are paused.")
 	s.run("station run salon:499 POST")
 	s.await(totals, `"count":500,"sum":501`)

@@ -91,19 +91,19 @@ func (m *model) toggleToken() {
 	}
 }
 
-// backup holds a backup and an export that were taken at the same time.
+// backup holds a whole backup and a backup of the object that were taken at the same time.
 type backup struct {
 	project
-	backup, export string
+	backup, selection string
 }
 
-// backUp backs up the station and exports the object, usually while one key is about to expire.
+// backUp backs up the station and the object, usually while one key is about to expire.
 func (m *model) backUp() {
 	m.write(50 * time.Millisecond)
 	m.backups = append(m.backups, backup{
-		project: m.cloneProject(),
-		backup:  m.send(http.MethodGet, "/api/backup", nil, nil).Body,
-		export:  m.send(http.MethodGet, m.path("/export"), nil, nil).Body,
+		project:   m.cloneProject(),
+		backup:    m.send(http.MethodGet, "/api/backup", nil, nil).Body,
+		selection: m.send(http.MethodGet, "/api/backup/"+m.object, nil, nil).Body,
 	})
 	m.note("backup of commit %d", m.commits)
 }
@@ -118,7 +118,7 @@ func (m *model) randomBackup() backup {
 	return b
 }
 
-// replaced records in the model that the object was deleted and then recreated from a backup or an export.
+// replaced records in the model that the object was deleted and then recreated from a backup.
 func (m *model) replaced(b backup) {
 	m.data = b.clone()
 	m.imported()
@@ -135,12 +135,13 @@ func (m *model) replaced(b backup) {
 	}
 }
 
-func (m *model) importObject() {
+// restoreDeleted deletes the object, and restores it from a backup that holds nothing else.
+func (m *model) restoreDeleted() {
 	b := m.randomBackup()
-	m.wantCode("object_exists", http.MethodPut, m.path("/import"), b.export)
+	m.wantCode("object_exists", http.MethodPut, "/api/restore", b.selection)
 	m.api(http.MethodDelete, "", nil, nil)
-	m.api(http.MethodPut, "/import", b.export, nil)
-	m.replaced(b)
+	b.backup = b.selection
+	m.restore(b, "")
 }
 
 // restoreBackup restores either the whole backup or only the object. Restoring only the object leaves the deployment records unchanged.
@@ -164,7 +165,7 @@ func (m *model) restoreAll(b backup) {
 }
 
 func (m *model) restore(b backup, query string) {
-	events := m.send(http.MethodPut, "/api/backup?replace=true"+query, b.backup, nil).Body
+	events := m.send(http.MethodPut, "/api/restore?replace=true"+query, b.backup, nil).Body
 	if !strings.Contains(events, `"result"`) {
 		m.t.Fatalf("the restore failed: %s", events)
 	}
@@ -175,7 +176,8 @@ func (m *model) restore(b backup, query string) {
 // must succeed.
 func (m *model) interruptRestore() {
 	b := m.randomBackup()
-	request, err := http.NewRequestWithContext(m.t.Context(), http.MethodPut, m.url+"/api/backup?replace=true", strings.NewReader(b.backup))
+	body := strings.NewReader(b.backup)
+	request, err := http.NewRequestWithContext(m.t.Context(), http.MethodPut, m.url+"/api/restore?replace=true", body)
 	m.equal("error", err, nil)
 	response, err := m.client.Do(request) // the response begins once the backup has been checked
 	m.equal("error", err, nil)

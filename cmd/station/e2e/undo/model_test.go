@@ -42,7 +42,7 @@ var stationOperations = []operation{
 	{"restore a backup", 1, (*model).restoreBackup},
 	{"interrupt a restore", 1, (*model).interruptRestore},
 	{"rebuild the station", 1, (*model).rebuildStation},
-	{"import", 1, (*model).importObject},
+	{"restore deleted", 1, (*model).restoreDeleted},
 	{"restart", 2, (*model).restart},
 }
 

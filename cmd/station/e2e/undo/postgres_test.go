@@ -39,7 +39,7 @@ func TestSuccessorFinishesRestore(t *testing.T) {
 	pgtest.Exec(t, url,
 		`CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''rejected''; END'`,
 		`CREATE TRIGGER reject BEFORE INSERT ON station.kv FOR EACH ROW WHEN (NEW.key LIKE '%members') EXECUTE FUNCTION reject()`)
-	if events := o.send(http.MethodPut, "/api/backup?replace=true", backup, nil).Body; !strings.Contains(events, "restore_stopped") {
+	if events := o.send(http.MethodPut, "/api/restore?replace=true", backup, nil).Body; !strings.Contains(events, "restore_stopped") {
 		t.Fatalf("the restore did not stop: %s", events)
 	}
 	o.wantCode("not_found", http.MethodPost, "/objects/club", nil)

@@ -4,7 +4,6 @@ package cluster_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -12,15 +11,15 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterImportOfADeletedObject deletes an object and imports it again while a station with a full replica is down. When that station
-// returns, it must not resurrect any deleted data, and must receive the whole import.
-func TestClusterImportOfADeletedObject(t *testing.T) {
+// TestClusterRestoreOfADeletedObject deletes an object and restores it while a station with a full replica is down. When that station
+// returns, it must not resurrect any deleted data, and must receive all restored data.
+func TestClusterRestoreOfADeletedObject(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	for _, part := range []struct {
 		name       string
 		home, away int
-		importer   int
+		restorer   int
 	}{
 		{"while a replica is down", 0, 2, 1},
 		{"while the home is down", 2, 2, 1},
@@ -28,15 +27,15 @@ func TestClusterImportOfADeletedObject(t *testing.T) {
 	} {
 		if !t.Run(part.name, func(t *testing.T) {
 			c.AwaitAllVoting(t)
-			restore(c, t, strings.ReplaceAll(part.name, " ", "_"), c.Members[part.home], c.Members[part.away], c.Members[part.importer])
+			restore(c, t, strings.ReplaceAll(part.name, " ", "_"), c.Members[part.home], c.Members[part.away], c.Members[part.restorer])
 		}) {
 			return
 		}
 	}
 }
 
-// restore runs one case of TestClusterImportOfADeletedObject.
-func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, importer *stationtest.Member) {
+// restore runs one case of TestClusterRestoreOfADeletedObject.
+func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, restorer *stationtest.Member) {
 	createLedger(c, t, object)
 	c.Move(t, object, home)
 	call := func(names ...string) {
@@ -44,7 +43,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		for _, name := range names {
 			var a stationtest.Result
 			stationtest.Until(t, "a call completes", func() bool {
-				a = c.Request(http.MethodPost, importer, "/objects/"+object+"?call="+name, "")
+				a = c.Request(http.MethodPost, restorer, "/objects/"+object+"?call="+name, "")
 				return !a.Retryable()
 			})
 			if a.Status != http.StatusOK {
@@ -56,9 +55,9 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 	if a := c.Request(http.MethodPut, home, "/api/objects/"+object+"/files/note.txt", "a note"); a.Status != http.StatusCreated {
 		t.Fatalf("storing a file: %d %s", a.Status, a.Body)
 	}
-	var whole []byte
-	if err := c.Export(home, object, func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
-		t.Fatal(err)
+	backup := c.Request(http.MethodGet, home, "/api/backup/"+object, "")
+	if backup.Status != http.StatusOK {
+		t.Fatalf("backup: %d %s", backup.Status, backup.Body)
 	}
 	call("deleted1", "deleted2")
 	c.SaveSource(t, home, object, ledger+" -- later")
@@ -73,7 +72,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		a := c.Request(http.MethodDelete, at, "/api/objects/"+object+"", "")
 		return a.Status == http.StatusOK || a.Status == http.StatusNotFound
 	})
-	if importer == away { // let the station see the deletion, then restart it so that it reloads from disk
+	if restorer == away { // let the station see the deletion, then restart it so that it reloads from disk
 		c.AwaitAllVoting(t)
 		c.AwaitSource(t, object, "", 0)
 		if err := away.Stop(); err != nil {
@@ -81,12 +80,12 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		}
 		c.AwaitAllVoting(t)
 	}
-	a := c.Request(http.MethodPut, importer, "/api/objects/"+object+"/import", string(whole))
-	if a.Status != http.StatusOK || !strings.Contains(a.Body, "Imported the object as version 3") {
-		t.Fatalf("import: %d %s", a.Status, a.Body)
+	a := c.Request(http.MethodPut, restorer, "/api/restore", backup.Body)
+	if a.Status != http.StatusOK || !strings.Contains(a.Body, `"renumbered_by":2`) {
+		t.Fatalf("restore: %d %s", a.Status, a.Body)
 	}
 	c.AwaitAllVoting(t)
-	if importer != away { // move the object to the station that may not have replicated anything yet
+	if restorer != away { // move the object to the station that may not have replicated anything yet
 		c.Move(t, object, away)
 	}
 	c.AwaitSource(t, object, ledger, 3)
