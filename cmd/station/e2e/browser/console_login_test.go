@@ -205,14 +205,14 @@ var controls = []struct {
 	page, shows string
 	needs       map[string]string
 }{
-	{"overview", "out of stock", map[string]string{"New object": "deploy", "Tokens": "admin", "Audit trail": "admin"}},
+	{"overview", "out of stock", map[string]string{"New object": "deploy", "Backups": "admin", "Tokens": "admin", "Audit trail": "admin"}},
 	{"logs", "out of stock", nil},
 	{"o/shop/state?key=price", "1 row", map[string]string{"Add key": "write", "Save Ctrl ↵": "write", "Delete": "write"}},
 	{"o/shop/history", "created", map[string]string{"Undo…": "write", "Undo to an earlier time…": "write"}},
 	{"o/shop/history/undo?version=1&prefix=price", "This is a preview", map[string]string{"Change 1 key (1 deleted)": "write"}},
 	{"o/shop/history/undo", "Your local time", map[string]string{"Roll back the script": "deploy"}},
 	{"o/shop/files?file=terms.txt", "No refunds", map[string]string{"Download": "read", "Upload": "write", "Delete": "write"}},
-	{"o/shop/jobs", "call=back", map[string]string{"Run now": "write", "Cancel": "write", "Try": "deploy"}},
+	{"o/shop/jobs", "call=back", map[string]string{"More": "write", "Run now": "write", "Cancel": "write", "Try": "deploy"}},
 	{"o/shop/calls", "out of stock", map[string]string{"Replay": "deploy", "Try it": "deploy", "Open": "read"}},
 	{"o/shop/versions/1", "function remind", map[string]string{"Roll back to version 1": "deploy", "Undo its data changes…": "write"}},
 	{"o/shop/code", "scripts/shop.lua", map[string]string{"Run tests": "deploy"}},
@@ -285,6 +285,7 @@ func TestConsoleRights(t *testing.T) {
 			show("o/bank", noAccess)
 		}
 		if token.right != "admin" {
+			show("backups", noAccess)
 			show("tokens", noAccess)
 			show("audit", noAccess)
 		}

@@ -18,11 +18,12 @@ export const hooks = { onUnauthorized: null };
 export const apiFetch = async (path, options) => (await fetchWithTag(path, options)).body;
 
 // fetchWithTag is like apiFetch, but returns { body, tag }, where tag is the ETag.
-export async function fetchWithTag(path, options = {}) {
+// If the response is an event stream, it calls onData with each event.
+export async function fetchWithTag(path, { onData, ...options } = {}) {
   let response, text;
   try {
     response = await fetch(path, options);
-    text = await response.text();
+    text = await (onData && response.ok ? readEvents(response, onData) : response.text());
   } catch (error) {
     if (error.name === 'AbortError') throw error;
     outage.seen = true;
@@ -34,6 +35,16 @@ export async function fetchWithTag(path, options = {}) {
   const body = isJSON ? JSON.parse(text) : text;
   if (!response.ok) throw new ApiError(response.status, body, `Request failed with status ${response.status}.`);
   return { body, tag: response.headers.get('ETag') };
+}
+
+async function readEvents(response, onData) {
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  let rest = '';
+  for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+    const lines = (rest + chunk.value).split('\n');
+    rest = lines.pop();
+    for (const line of lines) if (line.startsWith('data: ')) onData(JSON.parse(line.slice('data: '.length)));
+  }
 }
 
 // jsonOptions returns fetch options for a request with a JSON body.

@@ -21,6 +21,7 @@ const components = {
   logs: lazy(() => import('./log.js'), 'Logs'),
   deployments: lazy(() => import('./deployments.js'), 'Deployments'),
   stations: lazy(() => import('./stations.js'), 'Stations'),
+  backups: lazy(() => import('./backups.js'), 'Backups'),
   tokens: lazy(() => import('./tokens.js'), 'Tokens'),
   audit: lazy(() => import('./audit.js'), 'Audit'),
   account: Account,

@@ -9,7 +9,7 @@ import { Empty, Icon, Failure, Menu, Loading, lazy, toast, confirmAction, useIsM
 import { Handle } from './resize.js';
 import { tryOpen } from './try.js';
 import { Usage } from './usage.js';
-import { can, canChange, isLocal } from './session.js';
+import { can, canChange, inScope, isLocal } from './session.js';
 
 // Tabs, by URL segment.
 const tabs = {
@@ -143,6 +143,9 @@ function Tab({ id, name, isCurrent }) {
 // hasSite reports whether the browser can open the object. A login is not valid on sites, so it can open only those with a host name.
 const hasSite = meta => !!meta?.methods.includes('GET') && (isLocal() || !!meta.host);
 
+const download = (selector, label) =>
+  html`<a class="button" href="/api/backup/${encodeURIComponent(selector)}" download>${label}</a>`;
+
 // meta is null for a new object.
 function Actions({ id, meta, isModule }) {
   const isMounted = useIsMounted();
@@ -151,7 +154,7 @@ function Actions({ id, meta, isModule }) {
     const parts = script ? 'state, history, files and log' : 'script, state, files, log and versions';
     const all = isModule
       ? 'This deletes the module. Scripts that use it will keep running its last version.'
-      : `This permanently deletes its ${parts}. Export it first if you may need them.`;
+      : `This permanently deletes its ${parts}. Download a backup first if you may need them.`;
     if (!(await confirmAction(`Delete ${id}?`, all, 'Delete'))) return;
     try {
       await apiFetch(object(id), { method: 'DELETE', headers: { 'If-Match': `"${meta.hash}"` } });
@@ -182,7 +185,8 @@ function Actions({ id, meta, isModule }) {
       meta &&
       (isModule ? canChange(meta.source_path) : can('write')) &&
       html`<${Menu} label="More">
-      ${!isModule && html`<a class="button" href=${`/api/backup/${id}`} download="${id}.tar">Download a backup</a>`}
+      ${!isModule && download(id, 'Download a backup')}
+      ${!script && meta.instances && inScope(id + ':*') && download(id + ':*', 'Download a backup of the instances')}
       ${can('deploy') && html`<button class="danger" onClick=${remove}>Delete…</button>`}
     <//>`
     }

@@ -69,6 +69,7 @@ export const pages = [
   { name: 'logs', title: 'Logs', to: pageOf.logs() },
   !me.only && { name: 'deployments', title: 'Deployments', to: '/console/deployments', isExtra: true },
   !me.only && { name: 'stations', title: 'Stations', to: pageOf.stations },
+  can('admin') && { name: 'backups', title: 'Backups', to: '/console/backups', isExtra: true },
   can('admin') && { name: 'tokens', title: 'Tokens', to: '/console/tokens', isExtra: true },
   can('admin') && { name: 'audit', title: 'Audit trail', to: '/console/audit', isExtra: true },
 ].filter(Boolean);

@@ -1,9 +1,9 @@
 // The Tokens page: list, create and revoke tokens, and create login links.
-import { html, useEffect, useRef, useState } from '../lib/preact.js';
+import { html, useRef, useState } from '../lib/preact.js';
 import { apiFetch, send } from './api.js';
 import { isLocal, me } from './session.js';
 import { Time, ahead, clock } from './format.js';
-import { Empty, Failure, Icon, Loading, confirmAction, toast, useLoad } from './ui.js';
+import { Dialog, Empty, Failure, Icon, Loading, closeDialog, confirmAction, toast, useLoad } from './ui.js';
 
 const rights = {
   call: 'Call objects, including private ones',
@@ -100,15 +100,6 @@ function List({ tokens, link, revoke }) {
     <tbody>${tokens.map(row)}</tbody>
   </table>`;
 }
-
-// Dialog is a modal dialog. Buttons close it through closeDialog, which restores the focus.
-function Dialog({ title, onClose, children }) {
-  const box = useRef();
-  useEffect(() => box.current.showModal(), []);
-  return html`<dialog ref=${box} class="question form" aria-label=${title} onClose=${onClose}><h2>${title}</h2>${children}</dialog>`;
-}
-
-const closeDialog = event => event.target.closest('dialog').close();
 
 function Create({ onCreated, onClose }) {
   const [can, setCan] = useState([]);

@@ -10,6 +10,7 @@ const shapes = {
   stations: 'M3 3.5h10v3.5H3zM3 9h10v3.5H3zM5.2 5.25h.01M5.2 10.75h.01',
   deployments: 'M8 10.5v-8M5 5.5l3-3 3 3M3 10v3.5h10V10',
   data: 'M2.5 3.5h11v9h-11zM2.5 6.5h11M6.5 6.5v6',
+  backups: 'M2.5 3h11v3h-11zM3.5 6v7h9V6M6.5 8.5h3',
   tokens: 'M5.5 13a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5ZM7.3 8.7 13 3M11 5l1.8 1.8',
   audit: 'M8 13.5a5.5 5.5 0 1 0 0-11 5.5 5.5 0 0 0 0 11ZM8 5v3l2 1.5',
   account: 'M8 8a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5ZM3 13.5c.5-2 2.4-3 5-3s4.5 1 5 3',
@@ -104,6 +105,15 @@ export function ConfirmDialog() {
     </div>
   </dialog>`;
 }
+
+// Dialog is a modal dialog. Buttons close it through closeDialog, which restores the focus.
+export function Dialog({ title, onClose, children }) {
+  const box = useRef();
+  useEffect(() => box.current.showModal(), []);
+  return html`<dialog ref=${box} class="question form" aria-label=${title} onClose=${onClose}><h2>${title}</h2>${children}</dialog>`;
+}
+
+export const closeDialog = event => event.target.closest('dialog').close();
 
 export function Menu({ label, children }) {
   const box = useRef();
