@@ -9,14 +9,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/getkin/kin-openapi/openapi3"
 
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
@@ -38,24 +37,14 @@ func TestInterruptedRestore(t *testing.T) {
 	count()
 
 	s.store.failsImports.Store(true)
-	got := s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType)
+	got := s.do("PUT", "/api/restore?replace=true", file, "Content-Type: "+tarType)
 	if !strings.Contains(got.body, `stopped at the object \"a\", after 0 of 2 objects: The disk is full.`) {
 		t.Fatalf("got %d %s, want an event that says where the restore stopped", got.StatusCode, got.body)
 	}
 	s.do("GET", "/objects/a", "").wantStatus(t, 404)
 
 	s.restart("")
-	staged := storage.FilesQuery{Object: s.parts.Backups.Staging.Object(), Limit: 1}
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		files, err := s.store.Files(t.Context(), staged)
-		must(t, err)
-		if len(files) == 0 {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the staged file was not discarded:\n%s", &s.log)
-		}
-	}
+	s.awaitEmptyStage()
 	for object, want := range map[string]string{"a": "1", "b": "2"} {
 		if got := s.do("GET", "/objects/"+object, ""); strings.TrimSpace(got.body) != want {
 			t.Errorf("%s: got %d %s, want %s", object, got.StatusCode, got.body, want)
@@ -71,7 +60,7 @@ func TestUnfinishedRestore(t *testing.T) {
 	s.do("POST", "/objects/a", "").wantStatus(t, 200)
 	file := s.do("GET", "/api/backup", "").body
 	restore := func(query string) response {
-		return s.do("PUT", "/api/backup?replace=true"+query, file, "Content-Type: "+tarType)
+		return s.do("PUT", "/api/restore?replace=true"+query, file, "Content-Type: "+tarType)
 	}
 	check := func(unfinished bool) {
 		t.Helper()
@@ -108,14 +97,14 @@ func TestRestoreNeedsRoom(t *testing.T) {
 	}
 	file := s.do("GET", "/api/backup", "").body
 	s.do("POST", "/objects/a", "").wantStatus(t, 200)
-	disk := health.Disk{Free: 1500 << 10, Total: 1 << 30}
+	disk := health.Disk{Free: 3<<20 + 500<<10, Total: 1 << 30} // 3 MiB of it are slack for the stage
 	s.parts.Backups.Disk = func(context.Context) (*health.Disk, error) { return &disk, nil }
-	s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType).wantError(t, 503, "no_room")
+	s.do("PUT", "/api/restore?replace=true", file, "Content-Type: "+tarType).wantError(t, 503, "no_room")
 	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
 		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
 	}
 	disk.Free += 1 << 20
-	s.do("PUT", "/api/backup?replace=true", file, "Content-Type: "+tarType).wantStatus(t, 200)
+	s.do("PUT", "/api/restore?replace=true", file, "Content-Type: "+tarType).wantStatus(t, 200)
 }
 
 // TestRestoreNeverMixesReleases stops a restore after its first object and restarts the station, which relinks every
@@ -130,8 +119,8 @@ func TestRestoreNeverMixesReleases(t *testing.T) {
 	file := open(t, release("1", "a", "b")...).do("GET", "/api/backup", "").body
 	for name, c := range map[string]struct {
 		objects       []string
-		rerun         id.Object // the second restore is limited to this object
-		stopped, done string    // the responses of the objects
+		rerun         instance.Selector // the second restore is limited to this object
+		stopped, done string            // the responses of the objects
 	}{
 		"all objects":              {[]string{"a", "b"}, "", "111 222", "111 111"},
 		"one object":               {[]string{"a", "b"}, "a", "111 222", "111 222"},
@@ -154,8 +143,8 @@ func TestRestoreNeverMixesReleases(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			options := backup.RestoreOptions{Replace: true, Progress: func(done, _ int) {
-				if done == 1 {
+			options := backup.RestoreOptions{Replace: true, Progress: func(p backup.Progress) {
+				if p.Done == 1 && !p.Saving {
 					cancel()
 				}
 			}}
@@ -164,7 +153,7 @@ func TestRestoreNeverMixesReleases(t *testing.T) {
 				t.Fatalf("got %v, want the restore to stop after the first object", err)
 			}
 			check(c.stopped)
-			_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{Object: c.rerun, Replace: true})
+			_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{Only: c.rerun, Replace: true})
 			must(t, err)
 			check(c.done)
 			if !slices.Contains(c.objects, "c") {
@@ -203,7 +192,7 @@ func TestBackupDuringRestore(t *testing.T) {
 	}()
 	_, err := r.Read(make([]byte, 1))
 	must(t, err)
-	s.do("PUT", "/api/backup?object=a&as=b", file, "Content-Type: "+tarType).wantStatus(t, 200)
+	s.do("PUT", "/api/restore?object=a&as=b", file, "Content-Type: "+tarType).wantStatus(t, 200)
 	if _, err := io.Copy(io.Discard, r); !errs.Is(err, errs.Busy) {
 		t.Errorf("a backup that started before the restore: got %v, want it to fail", err)
 	}
@@ -213,8 +202,8 @@ func TestBackupDuringRestore(t *testing.T) {
 	var createErr error
 	_, err = s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{
 		Replace: true,
-		Progress: func(done, _ int) {
-			if done == 0 {
+		Progress: func(p backup.Progress) {
+			if p.Plan != nil {
 				creating.Go(func() { manifest, createErr = s.parts.Backups.Create(t.Context(), io.Discard, "") })
 			}
 		},
@@ -268,7 +257,7 @@ func TestRestoreRefusals(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter)
 	file := s.do("GET", "/api/backup", "").body
 	s.do("POST", "/objects/a", "").wantStatus(t, 200)
-	restore := func(query string) response { return s.do("PUT", "/api/backup?"+query, file, "Content-Type: "+tarType) }
+	restore := func(query string) response { return s.do("PUT", "/api/restore?"+query, file, "Content-Type: "+tarType) }
 	restore("").wantError(t, 409, "object_exists")
 	restore("replace=true&object=").wantError(t, 400, "bad_parameter")
 	restore("as=b").wantError(t, 400, "bad_parameter")
@@ -296,6 +285,58 @@ func TestRestoreRefusals(t *testing.T) {
 	}
 }
 
+// TestRightsOfASelection checks who may back up a selection, and that the backup reveals nothing else.
+func TestRightsOfASelection(t *testing.T) {
+	const cart = `object.instances = { max = 9 } require "m" ` + backedUpCounter
+	s := open(t, "cart.lua", cart, "hidden.lua", `require "hidden" `+backedUpCounter,
+		"lib/m.lua", "return {}", "lib/hidden.lua", "return {}")
+	for _, name := range []string{"cart:ada", "cart:adam", "cart:hidden"} {
+		s.do("POST", "/objects/"+name, "").wantStatus(t, 200)
+	}
+	s.store.losses = []storage.Loss{{Object: "hidden"}, {Object: "cart:hidden"}}
+	if whole := s.do("GET", "/api/backup", "").body; strings.Count(whole, `"lost"`) != 2 {
+		t.Fatalf("a whole backup does not list the losses: %s", whole[strings.Index(whole, "manifest.json"):])
+	}
+	get := func(selector, token string) response { return s.do("GET", "/api/backup/"+selector, "", token) }
+	get("cart", bearer(s.newToken("reader", "read", ""))).wantError(t, 403, "missing_right")
+
+	writer := bearer(s.newToken("writer", "write", ""))
+	get("hidden", writer).wantStatus(t, 200)
+	s.do("GET", "/api/backup", "", writer).wantError(t, 403, "missing_right")
+	for _, selector := range []string{"missing", "cart:missing", "cart:x*", "hidden:*", "lib_m", "station.internal.tokens"} {
+		get(selector, writer).wantError(t, 404, "not_found")
+	}
+	for _, selector := range []string{"*", "cart*", "cart:*a"} {
+		get(selector, writer).wantError(t, 400, "bad_object_id")
+	}
+
+	one, many := bearer(s.newToken("one", "write", "cart:ada")), bearer(s.newToken("many", "write", "cart:ad*"))
+	for _, selector := range []string{"hidden", "missing", "cart", "cart:hidden", "cart:*", "cart:a*"} {
+		get(selector, many).wantError(t, 403, "out_of_scope")
+	}
+	get("cart:ada*", one).wantError(t, 403, "out_of_scope")
+	for _, c := range []struct{ selector, token, want string }{
+		{"cart:ada", one, "[cart:ada]"},
+		{"cart:ad*", many, "[cart:ada cart:adam]"},
+		{"cart:adam*", many, "[cart:adam]"},
+		{"cart", writer, "[cart]"},
+	} {
+		file := get(c.selector, c.token).body
+		manifest, err := backup.Verify(strings.NewReader(file))
+		must(t, err)
+		var got []string
+		for _, item := range manifest.Objects {
+			got = append(got, string(item.ID))
+		}
+		if leaks := strings.Contains(file, "hidden"); leaks || fmt.Sprint(got) != c.want {
+			t.Errorf("%s: got %v, want %s; mentions a hidden object: %v", c.selector, got, c.want, leaks)
+		}
+	}
+
+	deployer := bearer(s.newToken("deployer", "deploy", ""))
+	s.do("PUT", "/api/restore?as=copy", get("hidden", deployer).body, deployer).wantError(t, 403, "missing_right")
+}
+
 // TestForgedDeploymentRecords checks that a restore validates the deployment records before it replaces any object.
 func TestForgedDeploymentRecords(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter)
@@ -306,7 +347,7 @@ func TestForgedDeploymentRecords(t *testing.T) {
 	trailer = strings.Replace(trailer, storage.Hash([]byte(body)), storage.Hash([]byte(forged)), 1)
 	_, err := backup.Verify(strings.NewReader(forged + trailer)) // the checksum is valid
 	must(t, err)
-	s.do("PUT", "/api/backup?replace=true", forged+trailer, "Content-Type: "+tarType).wantError(t, 400, "bad_backup")
+	s.do("PUT", "/api/restore?replace=true", forged+trailer, "Content-Type: "+tarType).wantError(t, 400, "bad_backup")
 	if got := s.do("GET", "/objects/a", ""); strings.TrimSpace(got.body) != "1" {
 		t.Errorf("got %d %s, want the object to be unchanged", got.StatusCode, got.body)
 	}
@@ -314,7 +355,7 @@ func TestForgedDeploymentRecords(t *testing.T) {
 
 // checkRestore validates the events of a restore against the schema. The restore is set up so that every list in its result is non-empty.
 func (c *schemaChecker) checkRestore(t *testing.T) {
-	const site = `object = { access = "public", host = "a.example" } require "m" function GET() end`
+	const site = `object = { access = "public", host = "a.example" } require "m" function GET() objects.send("c", "f") end`
 	from := open(t, "a.lua", site, "lost.lua", `require "m" `+backedUpCounter, "lib/m.lua", "return {}")
 	to := open(t, "b.lua", `object = { access = "public", host = "a.example" } function GET() end`)
 	from.do("PUT", "/api/objects/c/source", `{"code": "function f() end function POST() schedule.after(60, 'f') end"}`).wantStatus(t, 200)
@@ -323,7 +364,7 @@ func (c *schemaChecker) checkRestore(t *testing.T) {
 	from.store.damaged = "lost"
 	file := from.do("GET", "/api/backup", "").body
 
-	got := to.do("PUT", "/api/backup", file, "Content-Type: "+tarType)
+	got := to.do("PUT", "/api/restore", file, "Content-Type: "+tarType)
 	got.wantStatus(t, 200)
 	schema := c.document.Components.Schemas["RestoreEvent"].Value
 	for line := range strings.SplitSeq(strings.TrimSpace(got.body), "\n\n") {
@@ -331,5 +372,5 @@ func (c *schemaChecker) checkRestore(t *testing.T) {
 		must(t, schema.VisitJSON(event, openapi3.EnableJSONSchema2020()))
 		c.recordLists(schema, event)
 	}
-	c.exercised["PUT /api/backup"] = true
+	c.exercised["PUT /api/restore"] = true
 }

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/dbbasic/station/framework/backup"
 )
 
 // slowConn is a connection that delivers rate bytes per second, up to n bytes.
@@ -61,7 +63,7 @@ func TestSlowBody(t *testing.T) {
 			return s.sendThrough(body, body.ResponseRecorder, r), time.Since(began)
 		}
 		for _, c := range []struct{ method, target string }{
-			{"POST", "/objects/a"}, {"PUT", "/api/objects/a/files/f"}, {"PUT", "/api/objects/b/import"},
+			{"POST", "/objects/a"}, {"PUT", "/api/objects/a/files/f"}, {"PUT", "/api/restore"},
 		} {
 			for name, body := range map[string]*slowConn{"silent": {n: 3, rate: 3}, "dripping": {n: 1000, rate: 1}} {
 				got, took := send(c.method, c.target, body)
@@ -70,7 +72,7 @@ func TestSlowBody(t *testing.T) {
 					t.Errorf("a %s body timed out after %v, want about %v", name, took, bodyGracePeriod)
 				}
 			}
-			if c.target == "/api/objects/b/import" { // the body is not a valid archive
+			if c.target == "/api/restore" { // the body is not a valid archive
 				continue
 			}
 			stopping := &slowConn{n: 200 * minRate, rate: 200 * minRate}
@@ -125,12 +127,12 @@ func TestClientGone(t *testing.T) {
 	s.wantCalls("a", 2)
 }
 
-// TestArchives checks that an exported object can be imported under another ID, and that a truncated archive is always detected.
+// TestArchives checks that a backup of an object can be restored under another ID, and that a truncated archive is always detected.
 func TestArchives(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("POST", "/objects/a", "", "X-Request-Id: once")
 	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamChunkSize))
-	archive := s.do("GET", "/api/objects/a/export", "")
+	archive := s.do("GET", "/api/backup/a", "")
 	for name, want := range map[string]string{
 		"Content-Type": tarType, "Content-Disposition": `attachment; filename="a.tar"`, "Cache-Control": "no-store",
 	} {
@@ -138,23 +140,23 @@ func TestArchives(t *testing.T) {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	s.do("HEAD", "/api/objects/a/export", "").want(t, 200, "")
+	s.do("HEAD", "/api/backup/a", "").want(t, 200, "")
 	put := func(object, body string, headers ...string) response {
-		return s.do("PUT", "/api/objects/"+object+"/import", body, headers...)
+		return s.do("PUT", "/api/restore?as="+object, body, headers...)
 	}
-	put("b", archive.body[:len(archive.body)/2]).wantError(t, 400, "bad_archive")
+	put("b", archive.body[:len(archive.body)/2]).wantError(t, 400, "bad_backup")
 	put("b", archive.body, "Content-Length: "+itoa(len(archive.body)+1)).wantError(t, 400, "bad_body")
 	put("b", archive.body, asJSON).wantError(t, 415, "unsupported_content_type")
 	put("b", archive.body, "Content-Encoding: gzip").wantError(t, 415, "unsupported_content_encoding")
 	put("a", archive.body).wantError(t, 409, "object_exists")
 	s.do("GET", "/objects/b", "").wantError(t, 404, "not_found")
-	put("b", archive.body, "Content-Type: "+formType).want(t, 200,
-		`{"status":"ok","message":"Imported the object as version 1","version_id":1,"object_id":"b"}`)
+	put("b", archive.body, "Content-Type: "+formType).wantStatus(t, 200)
 	s.wantCalls("b", 1)
 
 	s.store.fail(fmt.Errorf("the disk is gone"))
-	if got := s.do("GET", "/api/objects/a/export", ""); !got.broken || got.StatusCode != http.StatusOK || len(got.body) == 0 {
-		t.Errorf("failed export: got %d with %d bytes, aborted = %v; want an aborted 200", got.StatusCode, len(got.body), got.broken)
+	manifest, err := backup.Verify(strings.NewReader(s.do("GET", "/api/backup/a", "").body))
+	if err != nil || manifest.Err() == nil {
+		t.Errorf("after a read error: got %+v, %v; want a backup that is marked as incomplete", manifest, err)
 	}
 }
 

@@ -21,7 +21,7 @@ func FuzzRequest(f *testing.F) {
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na=1\r\n0\r\n\r\n",
 		"PUT /api/objects/a/state?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n{",
 		"PUT /api/objects/b/source HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"code\":\"\"}",
-		"PUT /api/objects/c/import HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\ntar",
+		"PUT /api/restore HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\ntar",
 		"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nOrigin: null\r\n\r\n",
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: multipart/form-data; boundary=B\r\nContent-Length: 71\r\n\r\n" +
 			formPart(`name="f"; filename="f"`, "", "x"),

@@ -105,7 +105,7 @@ func TestTransfersPerClient(t *testing.T) {
 // operator must not be affected.
 func TestSlotsPerToken(t *testing.T) {
 	for path, attempts := range map[string]int{
-		"/api/objects/a/export":    sources.MaxExports,
+		"/api/backup/a":            sources.MaxExports,
 		"/api/objects/a/state/csv": maxExports,
 		"/api/changes":             maxStreams,
 	} {

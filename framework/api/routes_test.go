@@ -9,7 +9,7 @@ import (
 )
 
 // fillPath replaces the path parameters of a pattern with sample values.
-var fillPath = strings.NewReplacer("{id}", "a", "{n}", "1", "{name}", "f", "{token}", "t").Replace
+var fillPath = strings.NewReplacer("{id}", "a", "{selector}", "a", "{n}", "1", "{name}", "f", "{token}", "t").Replace
 
 // TestRoutesAreServed checks that OPTIONS lists the methods of each route and that all other methods are refused.
 func TestRoutesAreServed(t *testing.T) {

@@ -109,7 +109,6 @@ func TestNarrowRights(t *testing.T) {
 		s.requestOperation(alias, writer).wantError(t, 403, "missing_right")
 	}
 	s.do("GET", "/api/cluster/token", "", writer).wantError(t, 403, "missing_right")
-	s.do("GET", "/api/objects/a/export", "", bearer(s.newToken("reader", "read", ""))).wantError(t, 403, "missing_right")
 	caller := bearer(s.newToken("caller", "call", ""))
 	if seen := s.requestOperation("POST /objects/{id} action=rollback", caller).echoed(t); seen.Request["action"] != rollbackAction {
 		t.Errorf("a call token's rollback action did not reach the script: %+v", seen)
@@ -187,8 +186,6 @@ function GET() error("failed") end`
 		}
 		s.do("POST", "/api/try", `{"object_id": "hidden"}`, client).wantError(t, 403, "out_of_scope")
 		s.do("POST", "/api/try", `{"object_id": "shop"}`, client, atDomain).wantStatus(t, 200)
-		s.do("PUT", "/api/objects/copy/import", s.do("GET", "/api/objects/shop/export", "", client).body, client).
-			wantError(t, 403, "out_of_scope")
 		if to := s.do("GET", "/console/open?object=shop", "", client, atDomain).Header.Get("Location"); to != "http://shop.example.com/" {
 			t.Errorf("/console/open redirects to %q, want the public site", to)
 		}
@@ -342,7 +339,7 @@ func (w afterWrite) Write(b []byte) (int, error) {
 
 // TestDownloadEndsWithItsToken checks that a client cannot keep its access by reading a download slowly.
 func TestDownloadEndsWithItsToken(t *testing.T) {
-	for _, target := range []string{"/api/objects/a/files/f", "/objects/a", "/api/objects/a/export", "/api/backup"} {
+	for _, target := range []string{"/api/objects/a/files/f", "/objects/a", "/api/backup/a", "/api/backup"} {
 		synctest.Test(t, func(t *testing.T) {
 			s := open(t, "a.lua", `function GET() return files.response("f") end`)
 			s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 8*streamChunkSize))

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"archive/tar"
 	"bytes"
 	"crypto/sha256"
 	"errors"
@@ -102,12 +103,28 @@ func TestInconsistentBackups(t *testing.T) {
 	} {
 		wantRefused(t, item.Path, sample(t, Manifest{Objects: []Item{item}}, section{objectsFolder, item.ID}))
 	}
+	must(t, verifyBytes(sample(t, Manifest{Absent: []id.Object{"shop", "cart:ada"}})))
+	for _, object := range []id.Object{"", "../shop", "cart:*", "lib_m", "station.internal.tokens"} {
+		wantRefused(t, "absent "+string(object), sample(t, Manifest{Absent: []id.Object{object}}))
+	}
 	module := Manifest{Modules: []Item{{ID: "shop", Path: "shop.lua"}}}
 	wantRefused(t, "object as a module", sample(t, module, section{modulesFolder, "shop"}))
 
 	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"1"), []byte(formatPrefix+"2"), 1)
 	if err := verifyBytes(newer); err == nil || !strings.Contains(err.Error(), "Upgrade the station") {
 		t.Errorf("newer format: got %v, want advice to upgrade", err)
+	}
+}
+
+// TestOldExport checks the advice for an export of version 0.1.0, which starts with its modules if it has any.
+func TestOldExport(t *testing.T) {
+	var module bytes.Buffer
+	must(t, tar.NewWriter(&module).WriteHeader(header("lib/m.lua", 0)))
+	for _, export := range [][]byte{exportOf(t, "shop"), append(module.Bytes(), exportOf(t, "shop")...)} {
+		wantRefused(t, "export", export)
+		if err := verifyBytes(export); !strings.Contains(err.Error(), "Import it into a station of that version") {
+			t.Errorf("got %v, want advice on how to convert the export", err)
+		}
 	}
 }
 

@@ -37,7 +37,6 @@ type refusal struct {
 	live, next string // the declarations of the two versions
 	code, text string
 	forcible   bool
-	onData     bool // the refusal depends on the object's data, which an import or a restore replaces
 }
 
 const (
@@ -46,15 +45,15 @@ const (
 )
 
 var refusals = []refusal{
-	{"past a migration", withMigration, "", "past_migration", "a migration that it does not list (m)", true, true},
+	{"past a migration", withMigration, "", "past_migration", "a migration that it does not list (m)", true},
 	{"expiring instances", withInstances, `object.instances = { max = 9, expire = 3600 }`,
-		"instance_loss", "would permanently delete", true, true},
-	{"hidden instances", withInstances, "", "source_invalid", "would hide data", false, true},
+		"instance_loss", "would permanently delete", true},
+	{"hidden instances", withInstances, "", "source_invalid", "would hide data", false},
 	{"dropped before", "", `object.before = function() end object.before = function() end`,
-		"source_invalid", "drops an earlier `object.before`", false, false},
+		"source_invalid", "drops an earlier `object.before`", false},
 	{"contested host", "", `object.access = "public" object.host = "taken.example"`,
-		"source_invalid", "already belongs to the object owner", false, false},
-	{"does not load", "", `error("boom")`, "source_invalid", "boom", false, false},
+		"source_invalid", "already belongs to the object owner", false},
+	{"does not load", "", `error("boom")`, "source_invalid", "boom", false},
 }
 
 // attempt is a station on which version 1 of a source is a refused change, and version 2 is live. The source is the script a.lua, or a
@@ -102,7 +101,7 @@ func (a *attempt) callee() id.Object {
 }
 
 func (a *attempt) exportTo(w *bytes.Buffer) {
-	r, err := a.Sources.Archives.Export(a.t.Context(), a.Store, "a")
+	r, err := a.Sources.Archives.Export(a.t.Context(), a.Backups.Store, "a")
 	must(a.t, err)
 	_, err = w.ReadFrom(r)
 	must(a.t, cmp.Or(err, r.Close()))
@@ -202,15 +201,6 @@ func TestEveryPathPassesTheGuard(t *testing.T) {
 						}
 					})
 				}
-				if r.onData {
-					return // see TestRestoreOnlyWarns
-				}
-				t.Run("import", func(t *testing.T) {
-					to := newStation(t)
-					to.save("", "owner", ownerScript, nil)
-					_, err := to.Sources.Archives.Import(t.Context(), to.Store, "a", &first.export)
-					check(t, err)
-				})
 			})
 		}
 	}
@@ -226,12 +216,12 @@ func TestRestoreOnlyWarns(t *testing.T) {
 	a.exportTo(&after)
 	for export, warns := range map[*bytes.Buffer]bool{&a.export: false, &before: false, &after: true} {
 		how := sources.Restoration{Object: "a", Path: "a.lua", Replace: true}
-		restored, err := a.Sources.Archives.Restore(t.Context(), a.Store, how, bytes.NewReader(export.Bytes()))
+		restored, err := a.Sources.Archives.Restore(t.Context(), a.Backups.Store, how, bytes.NewReader(export.Bytes()))
 		must(t, err)
 		to := newStation(t)
-		imported, err := to.Sources.Archives.Import(t.Context(), to.Store, "a", export)
+		imported, err := to.Sources.Archives.Restore(t.Context(), to.Backups.Store, how, export)
 		must(t, err)
-		want(t, "notes of the import", imported.Notes, restored.Notes)
+		want(t, "notes on an empty station", imported.Notes, restored.Notes)
 		want(t, "warns", strings.Contains(fmt.Sprint(restored.Notes), "The migration m of a is not reversed"), warns)
 	}
 }

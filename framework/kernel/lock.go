@@ -23,10 +23,10 @@ func (tx *transaction) LockForWrite() error {
 	if !tx.o.d.Store.Up() {
 		return storageDown() // fail now, while the client can still safely retry
 	}
-	if err := (Tx{tx}).CheckIntact(); err != nil {
+	if err := (Tx{tx}).CheckIntact(); err != nil && (tx.o.live.damaged || !tx.lockedEarly) {
 		return err
 	}
-	tx.locked = true
+	tx.locked, tx.lockedEarly = true, true
 	return nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/logs"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -186,7 +187,8 @@ func TestAllLogsChange(t *testing.T) {
 	b.must(b.logMessage("b", "4"))
 	b.must(b.delete("a"))
 	newest("b 4", "b 2")
-	_, err = b.Sources.Archives.Import(t.Context(), b.Store, "d", bytes.NewReader(archive))
+	how := sources.Restoration{Object: "d", Path: "d.lua", Head: 1}
+	_, err = b.Sources.Archives.Restore(t.Context(), b.Store, how, bytes.NewReader(archive))
 	b.must(err)
 	b.must(b.logMessage("c", "5"))
 	newest("c 5", "b 4", "d 3", "b 2", "d 1")

@@ -1,6 +1,7 @@
 package scheduler_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"sync"
@@ -207,6 +208,25 @@ func TestMessageWaitsForItsReceiver(t *testing.T) {
 		n.serve("late")
 		time.Sleep(time.Minute)
 		n.expect("late", "a", "1 2 ")
+	})
+}
+
+// TestMessageWaitsForARestore checks that a frozen receiver does not use up the attempts of a message.
+func TestMessageWaitsForARestore(t *testing.T) {
+	withNetwork(t, func(t *testing.T, n *network) {
+		n.boot()
+		frozen, thaw := context.WithCancel(t.Context())
+		defer thaw()
+		n.check(n.run.dispatch.Freeze(frozen, []id.Object{"b"}))
+		n.send("a", "b", "note", 1, 2)
+		time.Sleep(time.Hour)
+		if jobs := n.jobs("a"); len(jobs) != 1 || jobs[0].Queued != 2 || jobs[0].Failed != 0 || n.attempts.Load() != 0 {
+			t.Errorf("after %d attempts, the jobs are %+v; want two messages that have not been tried", n.attempts.Load(), jobs)
+		}
+		thaw()
+		time.Sleep(time.Minute)
+		n.expect("b", "a", "1 2 ")
+		n.expectEmpty("a")
 	})
 }
 

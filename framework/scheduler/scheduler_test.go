@@ -228,6 +228,29 @@ func (p program) Call(_ context.Context, o model.Object, r model.Request) (model
 	return model.Result{}, nil
 }
 
+// TestJobWaitsForARestore checks that the jobs of a frozen object neither run nor use up their attempts.
+func TestJobWaitsForARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMachine(t)
+		r := m.start("a")
+		defer r.stop()
+		r.add("a", time.Minute, "quick", "job")
+		if err := r.dispatch.Freeze(t.Context(), []id.Object{"a"}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Hour)
+		list, err := r.admin.ObjectJobs(t.Context(), "a")
+		if err != nil || len(list.Jobs) != 1 || list.Jobs[0].Failed != 0 || r.done("a") != "" {
+			t.Errorf("got the jobs %+v (%v) and the state %q, want one job that has not been tried", list.Jobs, err, r.done("a"))
+		}
+		r.dispatch.Thaw("a")
+		time.Sleep(time.Minute)
+		if got := r.done("a"); got != "job 1" || len(m.ran["job"]) != 1 {
+			t.Errorf("got the state %q after %d runs, want one run", got, len(m.ran["job"]))
+		}
+	})
+}
+
 // TestCrashingJob checks that a job that keeps killing the station fails permanently, and that every other job commits exactly
 // once.
 func TestCrashingJob(t *testing.T) {

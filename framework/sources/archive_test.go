@@ -12,10 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
-
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -47,41 +44,6 @@ func greeter(t *testing.T) *fixture {
 	b.Save("greet.lua", greeting[1])
 	b.Expect("greet", "Hello you!")
 	return b
-}
-
-// TestImportAddsModules checks that an import adds only the modules that the imported object needs, both as files and as
-// versions. The result lists the added modules and any modules that differ on this station, which are left unchanged.
-func TestImportAddsModules(t *testing.T) {
-	whole := greeter(t).Export("greet")
-	b := newWorkspace(t, "lib/util/mark.lua", `return {mark = "?"}`, "late.lua", `return require "text"`)
-	done, err := b.Archives.Import(t.Context(), b.Storage, "hi", bytes.NewReader(whole))
-	b.Must(err)
-	want := sources.Imported{
-		Published: done.Published,
-		Added:     []string{"lib/text.lua", "lib/util/words.lua"},
-		Different: []string{"lib/util/mark.lua"},
-	}
-	if d := cmp.Diff(want, done); d != "" {
-		t.Errorf("import result (-want +got):\n%s", d)
-	}
-	b.WantVersions("lib_text", greeting[3])
-	b.Until("the script that lacked a module is live", func() bool { s, err := b.Find("late"); return err == nil && s.Version > 0 })
-	for range 2 {
-		b.Expect("hi", "Hello you?")
-		if got := b.File("lib/util/words.lua"); got != greeting[5] {
-			t.Errorf("module file = %q", got)
-		}
-		if _, err := b.Lookup("lib_other"); err == nil {
-			t.Error("an unused module was imported")
-		}
-		b.Restart()
-	}
-	done, err = b.Archives.Import(t.Context(), b.Storage, "again", bytes.NewReader(b.Export("hi")))
-	if err != nil || len(done.Added)+len(done.Different) > 0 {
-		t.Errorf("import with all modules present: got %+v, %v; want none added or different", done, err)
-	}
-	b.Save("lib/text.lua", strings.Replace(greeting[3], "you", "all", 1))
-	b.Expect("hi", "Hello all?")
 }
 
 // TestExportHasTheModulesInUse checks that an export contains the module version that the object runs with, even if the module has since
@@ -123,9 +85,11 @@ func TestExportWhileVersionsAreSaved(t *testing.T) {
 		b.Must(b.Put("a", `function GET() return require "m" end`))
 	}}, "a")
 	b.Must(err)
+	whole, err := io.ReadAll(r)
+	b.Must(errors.Join(err, r.Close()))
 	other := newServer(t)
-	_, err = other.ImportFrom(t.Context(), "a", r)
-	other.Must(errors.Join(err, r.Close()))
+	_, err = other.ImportAs("a", whole)
+	other.Must(err)
 	other.Expect("a", "with a module")
 	other.WantVersions("lib_m", `return "with a module"`)
 }
@@ -138,39 +102,6 @@ func (f failingLate) Import(_ context.Context, _ id.Object, r io.Reader) (storag
 		return storage.ObjectInfo{}, err
 	}
 	return storage.ObjectInfo{}, errs.New(errs.TooLarge, "disk_full", "The disk is full.")
-}
-
-// TestFailedImportLeavesNoModules checks that an import that fails at any stage leaves no modules behind, and that the next
-// import still adds the modules.
-func TestFailedImportLeavesNoModules(t *testing.T) {
-	whole := greeter(t).Export("greet")
-	b := newWorkspace(t)
-	none := func(after string) {
-		t.Helper()
-		for _, module := range []id.Object{"lib_text", "lib_util_words", "lib_util_mark"} {
-			if s, err := b.Lookup(module); err == nil {
-				t.Errorf("%s left the module %s behind", after, s.Path)
-			}
-		}
-		if _, err := os.Stat(b.Path("lib/text.lua")); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("%s left a file behind: %v", after, err)
-		}
-		wantNothing(b, after, "x")
-	}
-	if _, err := b.ImportAs("x", whole[:len(whole)-2000]); err == nil {
-		t.Error("a truncated archive was imported")
-	}
-	none("a truncated archive")
-	_, err := b.Archives.Import(t.Context(), failingLate{b.Storage}, "x", bytes.NewReader(whole))
-	if errs.From(err).CodeOf() != "disk_full" {
-		t.Errorf("got %v, want disk_full", err)
-	}
-	none("a full disk")
-	b.Restart()
-	none("a full disk and a restart")
-	_, err = b.ImportAs("x", whole)
-	b.Must(err)
-	b.Expect("x", "Hello you!")
 }
 
 // TestImportModulesInACluster checks that all stations receive the imported modules and can run the object.
@@ -209,7 +140,7 @@ func withFiles(t *testing.T, rest []byte, files ...any) []byte {
 
 // TestImportRefusesModules checks that an import rejects module entries that no station would have exported.
 func TestImportRefusesModules(t *testing.T) {
-	b := newWorkspace(t, "lib/a_b.lua", "return 1")
+	b := newWorkspace(t)
 	plain := buildArchive(t, func(*contents) {})
 	named := func(names ...string) (files []any) {
 		for _, name := range names {
@@ -222,62 +153,44 @@ func TestImportRefusesModules(t *testing.T) {
 		many = append(many, fmt.Sprintf("lib/m%d.lua", i))
 	}
 	for name, c := range map[string]struct {
-		files         []any
-		code, message string
+		files   []any
+		message string
 	}{
-		"parent folder":        {named("lib/../x.lua"), "bad_archive", `"lib/../x.lua"`},
-		"nested parent folder": {named("lib/a/../../../x.lua"), "bad_archive", "lib/NAME.lua"},
-		"empty folder name":    {named("lib//etc/x.lua"), "bad_archive", "lib/NAME.lua"},
-		"hidden file":          {named("lib/.x.lua"), "bad_archive", "lib/NAME.lua"},
-		"hidden folder":        {named("lib/.git/x.lua"), "bad_archive", "lib/NAME.lua"},
-		"not a script":         {named("lib/readme"), "bad_archive", "lib/NAME.lua"},
-		"no name":              {[]any{tar.Header{Name: "lib/"}, ""}, "bad_archive", "lib/NAME.lua"},
-		"uppercase name":       {named("lib/X.css"), "bad_archive", "lib/NAME.lua"},
-		"name with a dot":      {named("lib/a.b.lua"), "bad_archive", "lib/NAME.lua"},
-		"name with a newline":  {named("lib/a\nb.lua"), "bad_archive", `\n`},
-		"long name":            {named("lib/" + strings.Repeat("x", 100_000) + ".lua"), "bad_archive", "…"},
+		"parent folder":        {named("lib/../x.lua"), `"lib/../x.lua"`},
+		"nested parent folder": {named("lib/a/../../../x.lua"), "lib/NAME.lua"},
+		"empty folder name":    {named("lib//etc/x.lua"), "lib/NAME.lua"},
+		"hidden file":          {named("lib/.x.lua"), "lib/NAME.lua"},
+		"hidden folder":        {named("lib/.git/x.lua"), "lib/NAME.lua"},
+		"not a script":         {named("lib/readme"), "lib/NAME.lua"},
+		"no name":              {[]any{tar.Header{Name: "lib/"}, ""}, "lib/NAME.lua"},
+		"uppercase name":       {named("lib/X.css"), "lib/NAME.lua"},
+		"name with a dot":      {named("lib/a.b.lua"), "lib/NAME.lua"},
+		"name with a newline":  {named("lib/a\nb.lua"), `\n`},
+		"long name":            {named("lib/" + strings.Repeat("x", 100_000) + ".lua"), "…"},
 		"symbolic link": {
-			[]any{tar.Header{Name: "lib/x.lua", Typeflag: tar.TypeSymlink, Linkname: "/etc/passwd"}, ""}, "bad_archive", "lib/NAME.lua",
+			[]any{tar.Header{Name: "lib/x.lua", Typeflag: tar.TypeSymlink, Linkname: "/etc/passwd"}, ""}, "lib/NAME.lua",
 		},
-		"duplicate module":     {named("lib/x.lua", "lib/x.lua"), "bad_archive", "twice"},
-		"duplicate ID":         {named("lib/x/y.lua", "lib/x_y.lua"), "bad_archive", "twice"},
-		"ID of a local module": {named("lib/a/b.lua"), "module_conflict", "lib/a_b.lua and lib/a/b.lua"},
-		"too many":             {named(many...), "bad_archive", "more than 100"},
+		"duplicate module": {named("lib/x.lua", "lib/x.lua"), "twice"},
+		"duplicate ID":     {named("lib/x/y.lua", "lib/x_y.lua"), "twice"},
+		"too many":         {named(many...), "more than 100"},
 		"too large": {
-			[]any{tar.Header{Name: "lib/x.lua"}, strings.Repeat(" ", luahost.MaxSource+1)}, "import_too_large", "262145",
+			[]any{tar.Header{Name: "lib/x.lua"}, strings.Repeat(" ", luahost.MaxSource+1)}, "262145",
 		},
-		"empty":         {[]any{tar.Header{Name: "lib/x.lua"}, ""}, "source_invalid", "lib/x.lua: the script is empty"},
-		"invalid UTF-8": {[]any{tar.Header{Name: "lib/x.lua"}, "\nreturn '\xff'"}, "source_invalid", "lib/x.lua:2: "},
-		"invalid Lua":   {[]any{tar.Header{Name: "lib/x.lua"}, "\nfunction"}, "source_invalid", "lib/x.lua:2: "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := b.ImportAs("x", withFiles(t, plain, c.files...))
-			if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.message) || len(e.Text()) > 300 {
-				t.Errorf("got %.400v, want %s with %q", err, c.code, c.message)
+			err := importBytes(b, "x", withFiles(t, plain, c.files...))
+			e := errs.From(err)
+			if e == nil || e.CodeOf() != "bad_archive" || !strings.Contains(e.Text(), c.message) || len(e.Text()) > 300 {
+				t.Errorf("got %.400v, want bad_archive with %q", err, c.message)
 			}
 			wantNothing(b, name, "x")
 		})
 	}
 	whole := withFiles(t, plain, named("lib/x.lua", "lib/y.lua")...)
 	for n := 0; n < len(whole)-len(plain); n += 100 {
-		if _, err := b.ImportAs("x", whole[:n]); errs.From(err).CodeOf() != "bad_archive" {
+		if err := importBytes(b, "x", whole[:n]); errs.From(err).CodeOf() != "bad_archive" {
 			t.Errorf("first %d bytes: got %v, want bad_archive", n, err)
 		}
 	}
-	_, err := b.ImportAs("x", whole)
-	b.Must(err)
-	if entries, err := os.ReadDir(b.Path("lib")); err != nil || len(entries) != 1 {
-		t.Errorf("lib has %v, %v; want one file", entries, err)
-	}
-}
-
-// TestImportNamesWhatDiffers checks that if an imported script does not load, the error names the modules that differ on this station.
-func TestImportNamesWhatDiffers(t *testing.T) {
-	from := newServer(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1`)
-	b := newServer(t, "lib/m.lua", `return {}`)
-	_, err := b.ImportAs("a", from.Export("a"))
-	if errs.From(err).CodeOf() != "source_invalid" || !strings.Contains(errs.From(err).Text(), "lib/m.lua") {
-		t.Errorf("got %v, want source_invalid that mentions lib/m.lua", err)
-	}
-	wantNothing(b, "an import that needs another module", "a")
+	b.Must(importBytes(b, "x", whole))
 }

@@ -163,16 +163,12 @@ func TestImportIntoACluster(t *testing.T) {
 	other.Expect("a", "1")
 	other.Must(other.Put("lib_m", "return 'there'"))
 	other.Expect("a", "there")
-	archive, err := other.Storage.Export(t.Context(), "a")
-	other.Must(err)
 	s[1].Expect("lib_m", "not_found") // a module is not an object
 	s[1].Has("lib_m")
-	done, err := s[1].Archives.Import(t.Context(), s[1].Storage, "b", archive)
-	if err != nil || done.Version != 3 {
-		t.Fatalf("Import = %+v, %v; want version 3", done, err)
-	}
+	_, err := s[1].ImportAs("b", other.Export("a"))
+	s[1].Must(err)
 	for _, b := range s {
-		b.Expect("b", "here")
+		b.Expect("b", "there")
 		if home := b.Registry.Home("b"); home != "s2" {
 			t.Errorf("home = %q, want s2", home)
 		}
@@ -200,7 +196,7 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 	for round, b := range []*fixture{s[1], s[2], s[3]} {
 		version := uint64(5 + 2*round)
 		done, err := b.ImportAs("a", whole)
-		if err != nil || done.Version != version {
+		if err != nil || done.Renumbered != version-2 {
 			t.Fatalf("import on %s = %+v, %v; want version %d", b.ID, done, err, version)
 		}
 		l, _ := b.Registry.Ownership("a")

@@ -48,7 +48,9 @@ func TestCrashAfterAnImport(t *testing.T) {
 	from := newServer(t, "lib/m.lua", exports("old"), "sub/a.lua", callsAny)
 	from.Must(from.Put("lib_m", exports("new")))
 	b := newServer(t)
-	if _, err := b.Archives.Import(t.Context(), crashingImporter{b.Storage, b}, "copy", bytes.NewReader(from.Export("sub_a"))); err == nil {
+	whole := from.Export("sub_a")
+	how := b.PrepareRestore("copy", whole)
+	if _, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(whole)); err == nil {
 		t.Fatal("the import finished")
 	}
 	b.Crash()

@@ -195,7 +195,7 @@ func (e Editor) Resolve(ctx context.Context, object id.Object) error {
 	case heldBack && !m.modules.have(s.uses):
 		v, err := headOf(ctx, m.Store, object)
 		if err == nil && (!m.modules.holds(s.uses) || v.Author == "station") { // otherwise an operator chose the modules, not relinkOne
-			err = m.useNewestModules(ctx, s, terms{})
+			err = m.useNewestModules(ctx, s)
 		}
 		if err != nil {
 			return err

@@ -16,10 +16,7 @@ const (
 	MaxNumber    = maxNumber
 )
 
-var (
-	ErrBehind         = errBehind
-	MaxTombstoneBytes = maxTombstoneBytes
-)
+var ErrBehind = errBehind
 
 func (o *Manager) NewScript(path string, text []byte) *Script { return o.script(path, text) }
 

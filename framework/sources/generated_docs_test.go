@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/sources/scripttest"
 )
 
-// TestGeneratedDocs checks the documented limits on tests, dry runs, exports and imports.
+// TestGeneratedDocs checks the documented limits on tests, dry runs and exports.
 func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "operations", []docstest.Limit{
 		{

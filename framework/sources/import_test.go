@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -106,9 +104,8 @@ func TestExportImport(t *testing.T) {
 	}
 	whole := b.Export("a")
 	done, err := b.ImportAs("b", whole)
-	want := sources.Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}
-	if err != nil || !reflect.DeepEqual(done, want) {
-		t.Fatalf("%+v, %v, want %+v", done, err, want)
+	if err != nil || done.Renumbered != 0 {
+		t.Fatalf("got %+v, %v; want the same version numbers", done, err)
 	}
 	if got := b.Get("b"); got != "3" {
 		t.Errorf("GET of the imported object = %q, want 3", got)
@@ -150,8 +147,9 @@ func TestImportOfADeletedObject(t *testing.T) {
 			b.Restart()
 		}
 		was := b.Info("sub_a")
-		done, err := b.ImportAs("sub_a", whole)
-		if err != nil || done.Version != was.Head+2 || done.Created {
+		how := sources.Restoration{Object: "sub_a", Path: "sub/a.lua", Head: 2}
+		done, err := b.Archives.Restore(t.Context(), b.Storage, how, bytes.NewReader(whole))
+		if err != nil || done.Renumbered != was.Head || b.Info("sub_a").Head != was.Head+2 {
 			t.Fatalf("round %d: import = %+v, %v; the deleted object had version %d", round, done, err, was.Head)
 		}
 		if b.Get("sub_a") != "1" || b.File("sub/a.lua") != counting+"\n-- two" {
@@ -161,7 +159,7 @@ func TestImportOfADeletedObject(t *testing.T) {
 			b.Restart()
 		}
 		got, want := unpacked(t, b.Export("sub_a")), map[string][]string{}
-		b.Must(archive.Read(bytes.NewReader(whole), writtenBy{unpack{want}, done.Version}))
+		b.Must(archive.Read(bytes.NewReader(whole), writtenBy{unpack{want}, was.Head + 2}))
 		for _, all := range []map[string][]string{got, want} {
 			delete(all, "header")
 			delete(all, "versions") // the version numbers differ
@@ -173,7 +171,8 @@ func TestImportOfADeletedObject(t *testing.T) {
 	}
 	whole = b.Export("sub_a") // the object can be exported and imported again
 	b.Must(b.Delete(t.Context(), "sub_a", ""))
-	if _, err := b.ImportAs("sub_a", whole[:len(whole)/2]); errs.From(err).CodeOf() != "bad_archive" || b.Get("sub_a") != "not_found" {
+	err := importBytes(b, "sub_a", whole[:len(whole)/2])
+	if errs.From(err).CodeOf() != "bad_archive" || b.Get("sub_a") != "not_found" {
 		t.Errorf("truncated archive: got %v, then GET = %q; want bad_archive and not_found", err, b.Get("sub_a"))
 	}
 	if _, err := b.ImportAs("sub_a", whole); err != nil {
@@ -191,14 +190,12 @@ func TestImportOverExistingID(t *testing.T) {
 	b.Must(os.Remove(b.Path("removed.lua")))
 	b.Expect("removed", "not_found")
 	for object, want := range map[id.Object]string{
-		"a": `object_exists: The object "a" already exists, with the script a.lua. ` +
-			`Delete it first with "station rm a", or import under another ID.`,
-		"removed": `object_exists: The object "removed" still has its data, although its script was removed. ` +
-			`Delete it first with "station rm removed", or import under another ID.`,
+		"a":       `object_exists: The object "a" already exists.`,
+		"removed": `object_exists: The object "removed" already exists.`,
 		"lib_m":   `module_conflict: "lib_m" is the module lib/m.lua, not an object.`,
 		"lib_new": `module_conflict: The ID "lib_new" is reserved for modules. Choose another ID.`,
 	} {
-		_, err := b.ImportFrom(t.Context(), object, forbiddenReader{t})
+		err := importFrom(t.Context(), b, object, forbiddenReader{t})
 		if e := errs.From(err); e.CodeOf()+": "+e.Text() != want {
 			t.Errorf("import as %q: got %v, want %s", object, err, want)
 		}
@@ -206,6 +203,16 @@ func TestImportOverExistingID(t *testing.T) {
 	if _, err := b.ImportAs("b", whole); err != nil {
 		t.Error(err)
 	}
+}
+
+// importFrom restores an archive that has not been inspected.
+func importFrom(ctx context.Context, b *fixture, object id.Object, r io.Reader) error {
+	_, err := b.Archives.Restore(ctx, b.Storage, sources.Restoration{Object: object}, r)
+	return err
+}
+
+func importBytes(b *fixture, object id.Object, archive []byte) error {
+	return importFrom(b.T.Context(), b, object, bytes.NewReader(archive))
 }
 
 // forbiddenReader fails the test if it is read.
@@ -270,82 +277,52 @@ type contents struct {
 	trailing string
 }
 
-func (c *contents) text(source string) {
-	v := &c.versions[len(c.versions)-1]
-	v.Text, v.Hash = []byte(source), storage.Hash([]byte(source))
-}
-
-// TestImportRefused checks that an invalid or oversized archive is rejected and leaves nothing behind.
+// TestImportRefused checks that an invalid archive fails its inspection, and that importing it anyway leaves nothing behind.
 func TestImportRefused(t *testing.T) {
-	b := newServer(t, "lib/there.lua", "return {}")
-	l := workspacetest.QuickLimits()
+	b := newServer(t)
 	last := hlc.Stamp{Time: ^hlc.Time(0), Station: "s1"}
 	for name, c := range map[string]struct {
 		change  func(*contents)
-		code    string
 		message string
 	}{
-		"syntax error":     {func(c *contents) { c.text("function") }, "source_invalid", ""},
-		"load error":       {func(c *contents) { c.text("error('no')") }, "source_invalid", "no"},
-		"script too large": {func(c *contents) { c.text(strings.Repeat(" ", 1<<20)) }, "source_too_large", ""},
-		"missing module":   {func(c *contents) { c.text("require 'there' require 'missing'") }, "source_invalid", "'missing'"},
-		"no source":        {func(c *contents) { c.Head, c.versions = 0, nil }, "bad_archive", "no source"},
-		"head is missing":  {func(c *contents) { c.Head = 2 }, "bad_archive", "newest version"},
+		"no source":       {func(c *contents) { c.Head, c.versions = 0, nil }, "no source"},
+		"head is missing": {func(c *contents) { c.Head = 2 }, "newest version"},
 		"version beyond the head": {func(c *contents) {
 			c.versions = append(c.versions, c.versions[0])
 			c.versions[1].Number = 2
-		}, "bad_archive", "newest version"},
-		"value too large": {func(c *contents) {
-			c.state[0].Value = fmt.Appendf(nil, "%q", strings.Repeat("v", 256<<10))
-		}, "import_too_large", "value"},
+		}, "newest version"},
 		"boot too far ahead": {func(c *contents) {
 			c.entry.ID.Boot = 2 + sources.MaxBootAhead
-		}, "bad_archive", fmt.Sprint("boot ", 2+sources.MaxBootAhead)},
-		"entry too large": {func(c *contents) { c.entry.Message = strings.Repeat("m", l.Staged+1) }, "import_too_large", "log entry"},
-		"key too long":    {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, "bad_archive", ""},
-		"invalid JSON":    {func(c *contents) { c.state[0].Value = []byte("{") }, "bad_archive", "not valid JSON"},
-		"max key stamp":   {func(c *contents) { c.state[0].Stamp = last }, "bad_archive", "year"},
-		"max file stamp":  {func(c *contents) { c.file.Stamp = last }, "bad_archive", "year"},
-		"array as fields": {func(c *contents) { c.entry.Fields = []byte("[1]") }, "bad_archive", "JSON object"},
-		"max boot":        {func(c *contents) { c.entry.ID.Boot = 1<<64 - 1 }, "bad_archive", "log entry"},
-		"max entry ID":    {func(c *contents) { c.entry.ID.Sequence = 1<<64 - 1 }, "bad_archive", "log entry"},
-		"max sequence":    {func(c *contents) { c.Sequence = 1<<64 - 1 }, "bad_archive", ""},
-		"max incarnation": {func(c *contents) { c.Incarnation = 1<<64 - 1 }, "bad_archive", ""},
-		"head too high":   {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, "bad_archive", ""},
+		}, fmt.Sprint("boot ", 2+sources.MaxBootAhead)},
+		"key too long":    {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, ""},
+		"invalid JSON":    {func(c *contents) { c.state[0].Value = []byte("{") }, "not valid JSON"},
+		"max key stamp":   {func(c *contents) { c.state[0].Stamp = last }, "year"},
+		"max file stamp":  {func(c *contents) { c.file.Stamp = last }, "year"},
+		"array as fields": {func(c *contents) { c.entry.Fields = []byte("[1]") }, "JSON object"},
+		"max boot":        {func(c *contents) { c.entry.ID.Boot = 1<<64 - 1 }, "log entry"},
+		"max entry ID":    {func(c *contents) { c.entry.ID.Sequence = 1<<64 - 1 }, "log entry"},
+		"max sequence":    {func(c *contents) { c.Sequence = 1<<64 - 1 }, ""},
+		"max incarnation": {func(c *contents) { c.Incarnation = 1<<64 - 1 }, ""},
+		"head too high":   {func(c *contents) { c.Head, c.versions[0].Number = 1<<63, 1<<63 }, ""},
 		"forged history": {func(c *contents) {
 			c.state[0].Key, c.state[0].Value = "\x00past x@0000000000000001", []byte(`[1,1,"0","0",false,"r","","\u0000mails",{}]`)
-		}, "bad_archive", "invalid history entry"},
-		"too many tombstones": {func(c *contents) {
-			c.state = nil
-			for i := range sources.MaxTombstoneBytes(l)/(64+storage.MaxKey) + 1 {
-				key := fmt.Sprintf("%0*d", storage.MaxKey, i)
-				c.state = append(c.state, storage.StateChange{Key: key, Deleted: true, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
-			}
-		}, "import_too_large", "deleted keys"},
-		"trailing byte":         {func(c *contents) { c.trailing = "x" }, "bad_archive", "unexpected data"},
-		"long trailing padding": {func(c *contents) { c.trailing = strings.Repeat("\x00", 64<<10) }, "bad_archive", "unexpected data"},
-		"too much state": {func(c *contents) {
-			value := fmt.Appendf(nil, "%q", strings.Repeat("v", 250<<10))
-			c.state = nil
-			for i := range l.State/len(value) + 1 {
-				key := fmt.Sprintf("k%06d", i)
-				c.state = append(c.state, storage.StateChange{Key: key, Value: value, Stamp: hlc.Stamp{Time: 1, Station: "s1"}})
-			}
-		}, "import_too_large", "state"},
-		"file too large": {func(c *contents) {
-			c.file.Size, c.content = l.File+1, io.LimitReader(zeros{}, l.File+1)
-			c.file.Hash = strings.Repeat("0", 64) // the file is rejected before its hash is checked
-		}, "import_too_large", "file"},
+		}, "invalid history entry"},
+		"trailing byte":         {func(c *contents) { c.trailing = "x" }, "unexpected data"},
+		"long trailing padding": {func(c *contents) { c.trailing = strings.Repeat("\x00", 64<<10) }, "unexpected data"},
 	} {
-		_, err := b.ImportAs("x", buildArchive(t, c.change))
-		if e := errs.From(err); e == nil || e.CodeOf() != c.code || !strings.Contains(e.Text(), c.message) {
-			t.Errorf("%s: got %v, want %s with %q", name, err, c.code, c.message)
+		invalid := buildArchive(t, c.change)
+		if _, err := b.Archives.Inspect("x", 1, bytes.NewReader(invalid)); !errs.Is(err, errs.Invalid) && !errs.Is(err, errs.Corrupt) {
+			t.Errorf("%s: the inspection returned %v, want a refusal", name, err)
+		}
+		err := importBytes(b, "x", invalid)
+		if e := errs.From(err); e == nil || e.CodeOf() != "bad_archive" || !strings.Contains(e.Text(), c.message) {
+			t.Errorf("%s: got %v, want bad_archive with %q", name, err, c.message)
 		}
 		wantNothing(b, name, "x")
 	}
 	whole := buildArchive(t, func(*contents) {})
 	for n := range len(whole) / 256 {
-		_, err := b.ImportAs("x", whole[:n*256])
+		err := importBytes(b, "x", whole[:n*256])
 		if n*256 < len(whole)-1024-512+1 && errs.From(err).CodeOf() != "bad_archive" {
 			t.Errorf("first %d of %d bytes: got %v, want bad_archive", n*256, len(whole), err)
 		}
@@ -355,17 +332,21 @@ func TestImportRefused(t *testing.T) {
 		}
 	}
 	broken := errs.New(errs.Unavailable, "gone", "The client is gone.")
-	if _, err := b.ImportFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole), failing{broken})); !errors.Is(err, broken) {
+	if err := importFrom(t.Context(), b, "y", io.MultiReader(bytes.NewReader(whole), failing{broken})); !errors.Is(err, broken) {
 		t.Errorf("read error after the archive: got %v, want the reader's error", err)
 	}
 	raw := errors.New("broken")
-	if _, err := b.ImportFrom(t.Context(), "y", io.MultiReader(bytes.NewReader(whole[:2000]), failing{raw})); !errors.Is(err, raw) {
+	if err := importFrom(t.Context(), b, "y", io.MultiReader(bytes.NewReader(whole[:2000]), failing{raw})); !errors.Is(err, raw) {
 		t.Errorf("read error within the archive: got %v, want the reader's error", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := b.ImportFrom(ctx, "y", bytes.NewReader(whole)); err == nil {
+	if err := importFrom(ctx, b, "y", bytes.NewReader(whole)); err == nil {
 		t.Error("a canceled import succeeded")
+	}
+	_, err := b.Archives.Restore(t.Context(), failingLate{b.Storage}, b.PrepareRestore("y", whole), bytes.NewReader(whole))
+	if errs.From(err).CodeOf() != "disk_full" {
+		t.Errorf("got %v, want disk_full", err)
 	}
 	wantNothing(b, "a failed import", "y")
 	if _, err := b.ImportAs("y", append(bytes.Clone(whole), make([]byte, 10<<10)...)); err != nil {
@@ -424,7 +405,8 @@ func TestKilledAfterTheImport(t *testing.T) {
 	b.Settle()
 	post(b, "a")
 	whole := b.Export("a")
-	if _, err := b.Archives.Import(t.Context(), crashingImporter{b.Storage, b}, "b", bytes.NewReader(whole)); err == nil {
+	how := b.PrepareRestore("b", whole)
+	if _, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(whole)); err == nil {
 		t.Fatal("the import finished")
 	}
 	b.Crash()
@@ -444,8 +426,7 @@ func TestImportReserves(t *testing.T) {
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		_, err := b.ImportFrom(t.Context(), "b", r)
-		done <- err
+		done <- importFrom(t.Context(), b, "b", r)
 	}()
 	_, err := w.Write(whole[:1000])
 	b.Must(err)
@@ -467,7 +448,3 @@ func TestImportReserves(t *testing.T) {
 type failing struct{ err error }
 
 func (f failing) Read([]byte) (int, error) { return 0, f.err }
-
-type zeros struct{}
-
-func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }

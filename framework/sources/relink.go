@@ -64,7 +64,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	case t.Kind == Pending && t.Hash != s.Hash && t.Hash != "":
 		return errs.New(errs.Unavailable, "", "The edit to %s has not been stored yet.", s.Path)
 	case !o.Errors.fileIsRefused(s.Object):
-		return o.useNewestModules(ctx, s, terms{})
+		return o.useNewestModules(ctx, s)
 	case o.Registry == nil:
 		return nil
 	}
@@ -75,7 +75,7 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 
 // useNewestModules saves a new version of an object that uses the newest modules. If the guard refuses that version, the
 // object keeps its current version and reports the error.
-func (o *Manager) useNewestModules(ctx context.Context, s Served, how terms) error {
+func (o *Manager) useNewestModules(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -87,7 +87,7 @@ func (o *Manager) useNewestModules(ctx context.Context, s Served, how terms) err
 		err = o.checkModuleFiles(p)
 		if err == nil {
 			e := at.edit(info.Head, storage.Version{Author: "station", Message: changed, Hash: s.Hash, Text: s.Text})
-			_, err = o.install(ctx, at, e, p, how)
+			_, err = o.install(ctx, at, e, p, terms{})
 		}
 	}
 	if errs.Is(err, errs.Source) {

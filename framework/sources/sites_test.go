@@ -1,6 +1,7 @@
 package sources_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -62,7 +63,8 @@ func TestNameIsTaken(t *testing.T) {
 	if e == nil || e.Kind != errs.Source || e.Line != 2 || !strings.Contains(e.Message, want) {
 		t.Errorf("save with a taken name: got %+v, want %q at line 2", e, want)
 	}
-	_, err := b.ImportAs("copy", b.Export("shop")) // a copy does not serve the name
+	how := sources.Restoration{Object: "copy", Path: "copy.lua", Head: 1, WithoutHosts: true}
+	_, err := b.Archives.Restore(t.Context(), b.Storage, how, bytes.NewReader(b.Export("shop")))
 	b.Must(err)
 	b.WantSite("shop.example.com", "shop")
 	p := sources.Publication{Object: "blog", Text: []byte(withHost("'blog.example.com'", "")), Message: "[no-hosts]"}

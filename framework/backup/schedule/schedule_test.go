@@ -53,6 +53,7 @@ func newFixture(t *testing.T) *fixture {
 	table := memoryTable{}
 	f := &fixture{t: t, free: 50 << 20, Scheduler: New(Options{
 		Settings: Settings{To: t.TempDir(), Every: day, Keep: 7 * day, MinFree: 5 << 30},
+		Replaced: t.TempDir(),
 		Station:  "station1",
 		Log:      slog.New(slog.DiscardHandler),
 		Cluster:  standalone{},

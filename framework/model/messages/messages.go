@@ -19,8 +19,6 @@ const (
 	ReceiptTTL = 7 * 24 * time.Hour
 	// MaxAge is the age up to which a message is delivered automatically. It is a day less than ReceiptTTL, because clocks differ.
 	MaxAge = ReceiptTTL - 24*time.Hour
-	// Overhead is an upper bound on the size of an encoded message without its value, in bytes.
-	Overhead = 1 << 10
 	// JobPrefix starts the name of every delivery job. Scripts cannot use it for their own jobs.
 	JobPrefix = "messages to "
 )

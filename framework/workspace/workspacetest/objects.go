@@ -176,12 +176,24 @@ func (b *Station) Export(object id.Object) []byte {
 	return archive
 }
 
-// ImportAs restores an archive under an ID that is not in use.
+// ImportAs restores an archive and its modules under an ID that is not in use.
 func (b *Station) ImportAs(object id.Object, archive []byte) (sources.Imported, error) {
-	return b.ImportFrom(b.T.Context(), object, bytes.NewReader(archive))
+	return b.Archives.Restore(b.T.Context(), b.Storage, b.PrepareRestore(object, archive), bytes.NewReader(archive))
 }
 
-// ImportFrom is ImportAs for a reader.
-func (b *Station) ImportFrom(ctx context.Context, object id.Object, r io.Reader) (sources.Imported, error) {
-	return b.Archives.Restore(ctx, b.Storage, sources.Restoration{Object: object}, r)
+// PrepareRestore does what package backup does before it restores an object: it inspects the archive and restores the modules.
+func (b *Station) PrepareRestore(object id.Object, archive []byte) sources.Restoration {
+	b.T.Helper()
+	boot, err := b.Storage.Boot(b.T.Context())
+	b.Must(err)
+	found, err := b.Archives.Inspect(object, boot.Number, bytes.NewReader(archive))
+	b.Must(err)
+	how := sources.Restoration{Object: object, Path: string(object) + ".lua", Head: found.Head, Modules: sources.ModuleNumbers{}}
+	for _, m := range found.Modules {
+		v := storage.Version{Number: m.Version, Author: "station", Hash: storage.Hash(m.Text), Text: m.Text}
+		_, missing := b.Lookup(m.Module)
+		how.Modules[m.Module], err = b.Archives.RestoreModule(b.T.Context(), m.Path, []storage.Version{v}, missing != nil)
+		b.Must(err)
+	}
+	return how
 }
