@@ -7,9 +7,9 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/sources"
@@ -19,59 +19,58 @@ import (
 
 // Before a restore changes anything, it freezes its objects on all stations and saves them to a backup, which reverses the restore.
 
-// freezeHere keeps objects frozen on this station for as long as the request stays open.
-func (m *Manager) freezeHere(ctx context.Context, _ id.Station, objects []id.Object, _ io.Reader, confirm func(struct{})) error {
+// freezeHere keeps objects frozen on this station for as long as the request stays open and its sender is active.
+func (m *Manager) freezeHere(ctx context.Context, from id.Station, objects []id.Object, _ io.Reader, confirm func(struct{})) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	if err := m.Sources.Kernel.Freeze(ctx, objects); err != nil {
 		return err
 	}
 	confirm(struct{}{})
-	for timeutil.Sleep(ctx, time.Second) {
-		confirm(struct{}{}) // fails, and thereby ends the request, if the other station is gone
+	for timeutil.Sleep(ctx, time.Second) && (from == m.Station || slices.Contains(m.Cluster.ActivePeers(), from)) {
 	}
 	return nil
 }
 
-// freeze freezes the restore's objects on all stations until ctx is done. It returns the outcome for each station. It keeps trying
-// the stations that failed, and those that restart.
-func (r *restore) freeze(ctx context.Context) map[id.Station]error {
+// freeze freezes the restore's objects on all active stations until ctx is done, and keeps r.frozen up to date. A station that is late,
+// or whose freeze has ended, is not asked again: it may have accepted a write that the restore has not saved.
+func (r *restore) freeze(ctx context.Context) {
 	objects := slices.Collect(maps.Keys(r.targets))
-	active := append([]id.Station{r.Station}, r.Cluster.ActivePeers()...)
-	outcomes := map[id.Station]chan error{}
-	for _, station := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(active, r.Cluster.Stations())))) {
-		first := make(chan error, 1)
-		outcomes[station] = first
+	rpc.Gather(append(r.Cluster.ActivePeers(), r.Station), func(station id.Station) (struct{}, bool) {
+		request, end := context.WithCancel(ctx)
+		confirmed := make(chan struct{}, 1)
 		go func() {
-			var once sync.Once
-			report := func(err error) { once.Do(func() { first <- err }) }
-			for ok := true; ok; ok = timeutil.Sleep(ctx, pollPause) {
-				report(r.freezeAt(ctx, station, objects, nil, func(struct{}) { report(nil) }))
+			defer end()
+			if err := r.freezeAt(request, station, objects, nil, func(struct{}) { confirmed <- struct{}{} }); ctx.Err() == nil {
+				r.Log.Warn("a station has not kept the objects of a restore frozen", "station", station, "error", err)
 			}
 		}()
-	}
-	limited, cancel := context.WithTimeout(ctx, r.Sources.Kernel.Limits.MaxTime+peerTimeout) // a call may have to finish first
-	defer cancel()
-	results := map[id.Station]error{}
-	for station, first := range outcomes {
-		results[station] = errs.New(errs.Unavailable, "", "It did not respond.")
-		if slices.Contains(active, station) {
-			select {
-			case results[station] = <-first:
-			case <-limited.Done():
-			}
+		select {
+		case <-confirmed:
+			r.frozen.Store(station, request)
+		case <-request.Done():
+		case <-time.After(r.Sources.Kernel.Limits.MaxTime + peerTimeout): // a call may have to finish first
 		}
-	}
-	return results
+		return struct{}{}, true
+	})
 }
 
-// saveReplaced saves the restore's objects as they are now, and sets r.done.Saved. unfrozen is the result of freeze.
-func (r *restore) saveReplaced(ctx context.Context, unfrozen map[id.Station]error) (err error) {
+// checkFrozen returns an error unless an object's home has refused its writes since before they were saved, or the data may be discarded.
+func (r *restore) checkFrozen(object id.Object) error {
+	home := cmp.Or(r.Cluster.Elsewhere(object), r.Station)
+	if request, found := r.frozen.Load(home); r.Discard || found && request.(context.Context).Err() == nil {
+		return nil
+	}
+	return errs.New(errs.Unavailable, "", "Station %q has started, stopped or not responded, so it may have accepted writes.", home)
+}
+
+// saveReplaced saves the restore's objects as they are now, and sets r.done.Saved.
+func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	var lacks *Failure
 	r.done.Saved, err = r.SaveReplaced(ctx, func(w io.Writer) (Manifest, error) {
 		c := r.newCreation(ctx, w, cmp.Or(instance.Selector(r.As), r.Only))
 		c.manifest.Replaced = true
-		if err := r.writeReplaced(ctx, c, unfrozen); err != nil {
+		if err := r.writeReplaced(ctx, c); err != nil {
 			return Manifest{}, err
 		}
 		if i := slices.IndexFunc(c.manifest.Failed, func(f Failure) bool { return !f.Lost }); i >= 0 {
@@ -100,7 +99,7 @@ func (r *restore) saveReplaced(ctx context.Context, unfrozen map[id.Station]erro
 }
 
 // writeReplaced writes the objects that exist to c, and lists the others as absent. It adds the modules that the restore may change.
-func (r *restore) writeReplaced(ctx context.Context, c *creation, unfrozen map[id.Station]error) error {
+func (r *restore) writeReplaced(ctx context.Context, c *creation) error {
 	inventory, err := r.Sources.Archives.Inventory(ctx)
 	if err != nil {
 		return err
@@ -112,10 +111,6 @@ func (r *restore) writeReplaced(ctx context.Context, c *creation, unfrozen map[i
 	for i, p := range r.plan.Objects {
 		entries := len(c.manifest.Objects) + len(c.manifest.Failed)
 		if stored[p.ID.Script()] {
-			home := cmp.Or(r.Cluster.Elsewhere(p.ID), r.Station)
-			if err := unfrozen[home]; err != nil {
-				c.fail(string(p.ID), errs.New(errs.Unavailable, "", "Station %q did not stop its writes: %s", home, errs.From(err).Text()))
-			}
 			if err := c.add(ctx, sources.Listed{Object: p.ID}); err != nil {
 				return err
 			}

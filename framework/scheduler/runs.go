@@ -34,8 +34,9 @@ type runs struct {
 // run is one run of a job.
 type run struct {
 	JobRun
-	object id.Object
-	sends  bool // the job sends a request, an email or messages, which cannot be undone
+	object   id.Object
+	sends    bool // the job sends a request, an email or messages, which cannot be undone
+	delivers bool // the job delivers messages
 }
 
 func newRuns() *runs {
@@ -46,7 +47,7 @@ func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Act
 
 // start records that a job has started. The caller must call finish.
 func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
-	one := &run{object: object, sends: sends, JobRun: JobRun{
+	one := &run{object: object, sends: sends, delivers: j.Delivers(), JobRun: JobRun{
 		Key:       j.RunKey(),
 		Name:      j.Name,
 		Action:    textutil.Clip(j.Does(), errorSize),
@@ -158,7 +159,8 @@ func (s *Scheduler) AllFinishing() (all []id.Object) {
 	return all
 }
 
-func (r *run) isFinishing() bool { return time.Since(r.Started) < finishTime }
+// isFinishing is false for a delivery. Receipts make it safe to repeat, and it may be waiting for a backup that waits for the move.
+func (r *run) isFinishing() bool { return !r.delivers && time.Since(r.Started) < finishTime }
 
 // IsSending reports whether a job's request or email is currently being sent.
 func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {

@@ -6,7 +6,7 @@ import { pageOf } from './route.js';
 import { objects } from './store.js';
 import { Dialog, closeDialog, toast, useIsMounted } from './ui.js';
 
-const needsForce = ['past_migration', 'instance_loss']; // error codes
+const needsForce = ['past_migration', 'instance_loss', 'degraded_backup']; // error codes
 
 // requestRestore returns the result of a restore or a dry run. It passes each event to onEvent.
 async function requestRestore(fields, onEvent) {
