@@ -56,9 +56,12 @@ func (r *restore) freeze(ctx context.Context) {
 }
 
 // checkFrozen returns an error unless an object's home has refused its writes since before they were saved, or the data may be discarded.
-func (r *restore) checkFrozen(object id.Object) error {
-	home := cmp.Or(r.Cluster.Elsewhere(object), r.Station)
-	if request, found := r.frozen.Load(home); r.Discard || found && request.(context.Context).Err() == nil {
+func (r *restore) checkFrozen(p *RestoredObject) error {
+	if r.Discard || !p.Replaced && !p.ID.IsInstance() { // only an instance can be created by a call
+		return nil
+	}
+	home := cmp.Or(r.Cluster.Elsewhere(p.ID), r.Station)
+	if request, found := r.frozen.Load(home); found && request.(context.Context).Err() == nil {
 		return nil
 	}
 	return errs.New(errs.Unavailable, "", "Station %q has started, stopped or not responded, so it may have accepted writes.", home)
