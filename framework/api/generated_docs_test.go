@@ -81,7 +81,7 @@ type operationTopic struct {
 var operationTopics = []operationTopic{
 	{"cluster", regexp.MustCompile(`/api/cluster/`)},
 	{"deployments", regexp.MustCompile(`/api/(deployments|sources)\b`)},
-	{"backup", regexp.MustCompile(`/api/backups?\b`)},
+	{"backup", regexp.MustCompile(`/api/(backups?|restore)\b`)},
 	{"tokens", regexp.MustCompile(`/api/(tokens|me|login|logout)\b`)},
 	{"source", regexp.MustCompile(`/(source|modules|versions|diff|rollback|test)\b`)},
 	{"data", regexp.MustCompile(`/(state|files)\b`)},

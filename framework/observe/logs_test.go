@@ -180,7 +180,7 @@ func TestAllLogsChange(t *testing.T) {
 	newest("b 2", "a 1")
 	b.must(b.logMessage("a", "3"))
 	newest("a 3", "b 2", "a 1")
-	a, err := b.Sources.Archives.Export(t.Context(), b.Store, "a")
+	a, err := b.Sources.Archives.Export(t.Context(), b.Backups.Store, "a")
 	b.must(err)
 	archive, err := io.ReadAll(a)
 	b.must(errors.Join(err, a.Close()))
@@ -188,7 +188,7 @@ func TestAllLogsChange(t *testing.T) {
 	b.must(b.delete("a"))
 	newest("b 4", "b 2")
 	how := sources.Restoration{Object: "d", Path: "d.lua", Head: 1}
-	_, err = b.Sources.Archives.Restore(t.Context(), b.Store, how, bytes.NewReader(archive))
+	_, err = b.Sources.Archives.Restore(t.Context(), b.Backups.Store, how, bytes.NewReader(archive))
 	b.must(err)
 	b.must(b.logMessage("c", "5"))
 	newest("c 5", "b 4", "d 3", "b 2", "d 1")
