@@ -16,6 +16,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -298,4 +299,81 @@ func TestSavedBackupIsNeverLatest(t *testing.T) {
 			t.Errorf("%q: got %+v, want only %s, and no latest backup", query, list, saved)
 		}
 	}
+}
+
+// TestDeployDuringARestore checks that a restore cannot discard a version that was saved after the backup of replaced objects.
+func TestDeployDuringARestore(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	file := s.do("GET", "/api/backup", "").body
+	_, err := s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{
+		Replace: true,
+		Progress: func(p backup.Progress) {
+			if !p.Saving && p.Done == 1 {
+				s.do("PUT", "/api/objects/a/source", "-- fixed\n"+backedUpCounter, "Content-Type: text/plain").wantStatus(t, 200)
+				s.do("PUT", "/api/objects/b/source", "-- fixed\n"+backedUpCounter, "Content-Type: text/plain").wantError(t, 503, "restoring")
+			}
+		},
+	})
+	must(t, err)
+}
+
+// TestStoppedRestoreIsReported checks that the way back stays known, although the next restore saves a mix of old and restored objects.
+func TestStoppedRestoreIsReported(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	file := s.do("GET", "/api/backup", "").body
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	first, err := s.parts.Backups.Restore(ctx, strings.NewReader(file), backup.RestoreOptions{
+		Replace: true,
+		Progress: func(p backup.Progress) {
+			if !p.Saving {
+				stop()
+			}
+		},
+	})
+	wayBack := "--backup " + first.Saved
+	if first.Saved == "" || err == nil || !strings.Contains(err.Error(), wayBack) {
+		t.Fatalf("got %v, want an error that names the saved backup %q", err, first.Saved)
+	}
+	s.background = true
+	s.restart("")
+	if summary := s.do("GET", "/health/summary", "").body; !strings.Contains(summary, wayBack) {
+		t.Errorf("health does not name the saved backup: %s", summary)
+	}
+	if second := s.restore("replace=true", file).Result; second == nil || !strings.Contains(fmt.Sprint(second.Warnings), wayBack) {
+		t.Errorf("got %+v, want a warning that names the first saved backup", second)
+	}
+	if summary := s.do("GET", "/health/summary", "").body; strings.Contains(summary, `"kind":"restore"`) {
+		t.Errorf("the restore has finished, but health is %s", summary)
+	}
+}
+
+// movedCluster is a cluster in which the object "b" has moved to a new station once moved is set.
+type movedCluster struct {
+	membership.Cluster
+	moved bool
+}
+
+func (c *movedCluster) Elsewhere(object id.Object) id.Station {
+	if c.moved && object == "b" {
+		return "newcomer"
+	}
+	return ""
+}
+
+// TestRestoreStopsAtANewStation checks that a restore does not replace an object whose home has joined after the freeze.
+func TestRestoreStopsAtANewStation(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/b", "").wantStatus(t, 200)
+	cluster := &movedCluster{Cluster: s.parts.Backups.Cluster}
+	s.parts.Backups.Cluster = cluster
+	done, err := s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{
+		Replace:  true,
+		Progress: func(p backup.Progress) { cluster.moved = !p.Saving },
+	})
+	if len(done.Objects) != 1 || err == nil || !strings.Contains(err.Error(), `"newcomer" has started`) {
+		t.Errorf("restored %d objects, and then got %v", len(done.Objects), err)
+	}
+	s.do("GET", "/objects/b", "").want(t, 200, "1")
 }

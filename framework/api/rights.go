@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -32,7 +33,8 @@ const (
 
 var rights = []right{anyone, show, identified, call, read, write, deploy, admin}
 
-// allowOperation returns an error unless the caller may use an operation. object is the object in the path, if any.
+// allowOperation returns an error unless the caller may use an operation. object is the object in the path, if any. A
+// {selector} in the path takes its place.
 func (x dispatcher) allowOperation(op *operation, object id.Object) error {
 	if op.scoped && x.Token != nil && x.Token.Has(token.Right(op.needs)) {
 		return nil
@@ -40,7 +42,7 @@ func (x dispatcher) allowOperation(op *operation, object id.Object) error {
 	if op.instance == allInstances {
 		object = id.Object(instance.Prefix(object) + "*")
 	}
-	return x.allow(op.needs, object)
+	return x.allow(op.needs, cmp.Or(object, id.Object(x.r.PathValue("selector"))))
 }
 
 // scope returns the objects that the caller's rights apply to.

@@ -110,7 +110,7 @@ func TestInconsistentBackups(t *testing.T) {
 	module := Manifest{Modules: []Item{{ID: "shop", Path: "shop.lua"}}}
 	wantRefused(t, "object as a module", sample(t, module, section{modulesFolder, "shop"}))
 
-	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"1"), []byte(formatPrefix+"2"), 1)
+	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"2"), []byte(formatPrefix+"3"), 1)
 	if err := verifyBytes(newer); err == nil || !strings.Contains(err.Error(), "Upgrade the station") {
 		t.Errorf("newer format: got %v, want advice to upgrade", err)
 	}
@@ -179,4 +179,16 @@ func FuzzVerify(f *testing.F) {
 			t.Fatalf("accepted %d of %d bytes", m.Size, len(whole))
 		}
 	})
+}
+
+// TestFormat1IsInconsistent checks that a backup of version 0.1.0, which held no messages, does not pass for a consistent cut.
+func TestFormat1IsInconsistent(t *testing.T) {
+	current := sample(t, onlyShop, shop)
+	old := bytes.Replace(current[:len(current)-4*blockSize], []byte(formatPrefix+"2"), []byte(formatPrefix+"1"), 1)
+	sum := sha256.Sum256(old)
+	for want, content := range map[bool][]byte{false: current, true: append(old, trailer(sum[:])...)} {
+		if m, err := ReadManifest(bytes.NewReader(content)); err != nil || m.Inconsistent != want {
+			t.Errorf("got %+v, %v, want Inconsistent to be %v", m, err, want)
+		}
+	}
 }

@@ -64,7 +64,7 @@ func (m *Manager) needRoom(ctx context.Context, size int64) error {
 		"Nothing was restored, because the disk is too full. Free at least %d MiB more. %s", (size-int64(disk.Free))>>20+1, roomAdvice)
 }
 
-// awaitRoom gives storage, which deletes files in the background, a moment to keep up with an import on a disk that is almost full.
+// awaitRoom waits briefly if the disk is almost full, so that storage, which deletes files in the background, keeps up with an import.
 func (m *Manager) awaitRoom(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()

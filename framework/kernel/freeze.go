@@ -16,7 +16,7 @@ import (
 // freezes holds the objects that restores are about to replace.
 type freezes struct {
 	running atomic.Int32 // lets commits skip the lookup
-	sets    sync.Map     // the keys are a *sync.Map for each call of Freeze, whose keys are the objects
+	sets    sync.Map     // for each call of Freeze, a *sync.Map whose keys are the objects, with that call's context
 }
 
 // Freeze makes objects refuse changes by calls and operators, and makes their jobs and messages wait, until ctx is done or Thaw is called.
@@ -26,7 +26,7 @@ func (d *Dispatcher) Freeze(ctx context.Context, names []id.Object) error {
 	for _, name := range names {
 		set.Store(name, nil)
 	}
-	d.freezes.sets.Store(set, nil)
+	d.freezes.sets.Store(set, ctx)
 	d.freezes.running.Add(1)
 	context.AfterFunc(ctx, func() {
 		d.freezes.running.Add(-1)
@@ -59,8 +59,8 @@ func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
 	if d.freezes.running.Load() == 0 {
 		return nil
 	}
-	for set := range d.freezes.sets.Range {
-		if _, frozen := set.(*sync.Map).Load(name); frozen {
+	for set, ctx := range d.freezes.sets.Range {
+		if _, frozen := set.(*sync.Map).Load(name); frozen && ctx.(context.Context).Err() == nil {
 			e := errs.New(errs.Unavailable, model.Restoring, "The object %q is being restored. Nothing was changed. Try again later.", name)
 			e.RetryAfter = 5 * time.Second
 			return e

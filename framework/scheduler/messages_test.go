@@ -230,6 +230,24 @@ func TestMessageWaitsForARestore(t *testing.T) {
 	})
 }
 
+// TestDeliveryDoesNotDelayAMove checks that a move does not wait for a delivery, which may wait for a backup that waits for the move.
+func TestDeliveryDoesNotDelayAMove(t *testing.T) {
+	withNetwork(t, func(t *testing.T, n *network) {
+		n.courier.AwaitBackups = func(context.Context, id.Object, id.Object) error {
+			time.Sleep(2 * time.Second)
+			return nil
+		}
+		n.boot()
+		n.send("a", "b", "note", 1)
+		time.Sleep(time.Second)
+		if running, _ := n.run.scheduler.Runs("a"); len(running) != 1 || n.run.scheduler.Finishing("a") {
+			t.Errorf("a move would wait for the runs %+v, want one run that it does not wait for", running)
+		}
+		time.Sleep(time.Minute)
+		n.expect("b", "a", "1 ")
+	})
+}
+
 // TestMessageOutlivesReceipt checks that a message that might have been applied is not repeated on its own once its receipt is gone.
 // https://github.com/dex-it/dex-common/issues/232
 func TestMessageOutlivesReceipt(t *testing.T) {

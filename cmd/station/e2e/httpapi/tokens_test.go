@@ -55,7 +55,7 @@ func (op securedOperation) isCall() bool { return op.needs == "call" }
 // target returns a URL path for the operation that can be requested without side effects. The path includes an unknown query parameter, so
 // the station checks the caller's rights and then rejects the request instead of performing the operation.
 func (op securedOperation) target() string {
-	return strings.NewReplacer("{id}", "shop", "{n}", "1", "{name}", "f", "{token}", "t").Replace(op.path) + "?unknown=1"
+	return strings.NewReplacer("{id}", "shop", "{selector}", "shop", "{n}", "1", "{name}", "f", "{token}", "t").Replace(op.path) + "?unknown=1"
 }
 
 type testToken struct {
@@ -82,7 +82,7 @@ func (k testToken) permits(op securedOperation) bool {
 		return false
 	case strings.Contains(op.path, "/objects/{id}/instances"):
 		return k.only == "" || k.only == "shop*"
-	case strings.Contains(op.path, "/objects/{id}"):
+	case strings.Contains(op.path, "/objects/{id}"), strings.Contains(op.path, "{selector}"):
 		return k.only != "other*"
 	}
 	return k.only == "" || slices.Contains(filtered, op.path)
