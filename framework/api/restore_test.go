@@ -309,8 +309,8 @@ func TestDeployDuringARestore(t *testing.T) {
 		Replace: true,
 		Progress: func(p backup.Progress) {
 			if !p.Saving && p.Done == 1 {
-				s.do("PUT", "/api/objects/a/source", "-- fixed\n"+backedUpCounter, "Content-Type: text/plain").wantStatus(t, 200)
-				s.do("PUT", "/api/objects/b/source", "-- fixed\n"+backedUpCounter, "Content-Type: text/plain").wantError(t, 503, "restoring")
+				s.do("PUT", "/api/objects/a/source", `{"code": "function GET() end"}`, "Content-Type: application/json").wantStatus(t, 200)
+				s.do("PUT", "/api/objects/b/source", `{"code": "function GET() end"}`, "Content-Type: application/json").wantError(t, 503, "restoring")
 			}
 		},
 	})

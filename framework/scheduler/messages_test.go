@@ -238,9 +238,9 @@ func TestDeliveryDoesNotDelayAMove(t *testing.T) {
 			return nil
 		}
 		n.boot()
-		n.send("a", "b", "note", 1)
+		n.send("a", "b", "note", 1, 1)
 		time.Sleep(time.Second)
-		if running, _ := n.run.scheduler.Runs("a"); len(running) != 1 || n.run.scheduler.Finishing("a") {
+		if running, _ := n.run.admin.Scheduler.Runs("a"); len(running) != 1 || n.run.admin.Scheduler.Finishing("a") {
 			t.Errorf("a move would wait for the runs %+v, want one run that it does not wait for", running)
 		}
 		time.Sleep(time.Minute)
