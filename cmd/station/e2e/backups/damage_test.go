@@ -104,7 +104,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 					t.Fatalf("health reports a loss: %v, want %v. The backup printed:\n%s", s.hasLoss(), wantLoss, out)
 				}
 				if wantLoss {
-					s.run(`station restore --from new.tar --yes | grep "Restored 1 object"; station restore --from good.tar --yes`)
+					s.run(`station restore --from new.tar --yes --force | grep "Restored 1 object"; station restore --from good.tar --yes`)
 				}
 				if got := s.contents(); got != want {
 					t.Errorf("got\n%s\nwant\n%s", got, want)
