@@ -295,7 +295,7 @@ func TestRightsOfASelection(t *testing.T) {
 	}
 	s.store.losses = []storage.Loss{{Object: "hidden"}, {Object: "cart:hidden"}}
 	if whole := s.do("GET", "/api/backup", "").body; strings.Count(whole, `"lost"`) != 2 {
-		t.Fatalf("a whole backup does not list the losses: %s", whole[strings.Index(whole, "manifest.json"):])
+		t.Fatalf("a whole backup does not list the losses: %q", whole)
 	}
 	get := func(selector, token string) response { return s.do("GET", "/api/backup/"+selector, "", token) }
 	get("cart", bearer(s.newToken("reader", "read", ""))).wantError(t, 403, "missing_right")

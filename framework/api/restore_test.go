@@ -303,14 +303,15 @@ func TestSavedBackupIsNeverLatest(t *testing.T) {
 
 // TestDeployDuringARestore checks that a restore cannot discard a version that was saved after the backup of replaced objects.
 func TestDeployDuringARestore(t *testing.T) {
+	const fix = `{"code": "function GET() end"}`
 	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
 	file := s.do("GET", "/api/backup", "").body
 	_, err := s.parts.Backups.Restore(t.Context(), strings.NewReader(file), backup.RestoreOptions{
 		Replace: true,
 		Progress: func(p backup.Progress) {
 			if !p.Saving && p.Done == 1 {
-				s.do("PUT", "/api/objects/a/source", `{"code": "function GET() end"}`, "Content-Type: application/json").wantStatus(t, 200)
-				s.do("PUT", "/api/objects/b/source", `{"code": "function GET() end"}`, "Content-Type: application/json").wantError(t, 503, "restoring")
+				s.do("PUT", "/api/objects/a/source", fix, "Content-Type: application/json").wantStatus(t, 200)
+				s.do("PUT", "/api/objects/b/source", fix, "Content-Type: application/json").wantError(t, 503, "restoring")
 			}
 		},
 	})

@@ -143,7 +143,8 @@ func (r *restore) checkNoLostState() error {
 	for _, f := range r.backup.Failed {
 		if f.State && !r.Force && slices.ContainsFunc(r.items, func(item Item) bool { return string(item.ID) == f.Name }) {
 			return errs.New(errs.Conflict, "degraded_backup",
-				"The backup lacks some of the state of %q. %s Restore an older backup, or pass --force to accept the loss.", f.Name, f.Error)
+				"The backup lacks some of the state of %q. %s Restore an older backup, or pass --force to accept the loss.",
+				f.Name, f.Error)
 		}
 	}
 	return nil

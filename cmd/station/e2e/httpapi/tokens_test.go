@@ -55,7 +55,8 @@ func (op securedOperation) isCall() bool { return op.needs == "call" }
 // target returns a URL path for the operation that can be requested without side effects. The path includes an unknown query parameter, so
 // the station checks the caller's rights and then rejects the request instead of performing the operation.
 func (op securedOperation) target() string {
-	return strings.NewReplacer("{id}", "shop", "{selector}", "shop", "{n}", "1", "{name}", "f", "{token}", "t").Replace(op.path) + "?unknown=1"
+	values := strings.NewReplacer("{id}", "shop", "{selector}", "shop", "{n}", "1", "{name}", "f", "{token}", "t")
+	return values.Replace(op.path) + "?unknown=1"
 }
 
 type testToken struct {

@@ -57,7 +57,8 @@ func (s *Runner) printPlan(p *plan) {
 	}
 	s.PrintNotes(p.Notes)
 	if p.Rollback {
-		s.printf("This goes back to the code and static files from before deployment %d. It changes neither data nor your project.", p.RollsBack)
+		s.printf("This goes back to the code and static files from before deployment %d. It changes neither data nor your project.",
+			p.RollsBack)
 	}
 }
 
