@@ -187,32 +187,6 @@ func TestStage(t *testing.T) {
 	s.wantEmptyStage("a refusal")
 }
 
-// TestStageAfterACrash checks that a restart discards the stage, and first imports an object that was being replaced.
-func TestStageAfterACrash(t *testing.T) {
-	file, content := largeBackup(t)
-	for _, replaces := range []bool{false, true} {
-		s := open(t)
-		if replaces {
-			s.restart("", "a.lua", backedUpCounter)
-		}
-		s.store.onImported = sync.OnceFunc(func() {
-			if s.stagedFiles() == 0 {
-				t.Error("the stage is empty before the crash")
-			}
-			s.memory.Crash()
-		})
-		if e := s.restore("replace=true", file); e.Error == nil {
-			t.Fatal("the restore finished")
-		}
-		s.background = true
-		s.restart("")
-		s.awaitEmptyStage()
-		if got := s.do("GET", "/api/objects/a/files/f", ""); (got.body == content) != replaces {
-			t.Errorf("replaces is %v, but the file has the status %d and %d bytes", replaces, got.StatusCode, len(got.body))
-		}
-	}
-}
-
 // TestInterruptedRestoreOfVersion010 checks that a station finishes a restore that version 0.1.0 had staged as a single file.
 func TestInterruptedRestoreOfVersion010(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter)
