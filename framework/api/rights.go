@@ -9,7 +9,6 @@ import (
 	"unicode"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
@@ -40,7 +39,7 @@ func (x dispatcher) allowOperation(op *operation, object id.Object) error {
 		return nil
 	}
 	if op.instance == allInstances {
-		object = id.Object(instance.Prefix(object) + "*")
+		object = id.Object(x.selection(object))
 	}
 	return x.allow(op.needs, cmp.Or(object, id.Object(x.r.PathValue("selector"))))
 }

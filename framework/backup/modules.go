@@ -78,7 +78,7 @@ func (r *restore) restoreModule(ctx context.Context, item Item, versions []stora
 	here, missing := r.Sources.Lookup(item.ID)
 	differs := !item.Removed && here.Hash != versions[len(versions)-1].Hash
 	keep := slices.ContainsFunc(r.Sources.Users(item.ID), func(user id.Object) bool { return !r.targets[user] })
-	keep = keep || missing == nil && r.As != "" && r.As != r.items[0].ID
+	keep = keep || missing == nil && r.As != "" && r.As != r.Only
 	r.numbers[item.ID], err = r.Sources.Archives.RestoreModule(ctx, item.Path, versions, differs && !keep)
 	if err == nil && differs {
 		r.done.Modules = append(r.done.Modules, RestoredModule{Path: item.Path, Kept: keep})

@@ -25,7 +25,7 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 		return err
 	}
 	r.plan = Restored{Backup: r.backup.Manifest}
-	if err := r.selectItems(); err != nil {
+	if err := r.selectItems(ctx); err != nil {
 		return err
 	}
 	if err := r.checkNoLostState(); err != nil {
@@ -58,6 +58,8 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 	r.warnOfMessages(ctx)
 	return r.checkRoom(ctx)
 }
+
+func (r *restore) exportOf(object id.Object) staged { return r.exports[section{objectsFolder, object}] }
 
 func isReplaced(p RestoredObject) bool { return p.Replaced }
 
@@ -104,7 +106,7 @@ func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, ex
 	if err != nil || found.Script == nil {
 		return found, err
 	}
-	stored, err := r.Sources.Instances.HasStored(ctx, cmp.Or(r.As, object).Script())
+	stored, err := r.Sources.Instances.HasStored(ctx, cmp.Or(id.Object(r.As), object).Script())
 	if !stored {
 		found.Script = nil
 	}
@@ -113,26 +115,34 @@ func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, ex
 
 // selectItems sets r.items and r.targets, and drops the rest from r.backup.Absent. From then on, r.Only is empty only if the restore is
 // of a whole backup.
-func (r *restore) selectItems() error {
+func (r *restore) selectItems(ctx context.Context) error {
 	r.items = slices.DeleteFunc(slices.Clone(r.backup.Objects), func(item Item) bool { return !r.Only.Has(item.ID) })
 	r.backup.Absent = slices.DeleteFunc(slices.Clone(r.backup.Absent), func(o id.Object) bool { return !r.Only.Has(o) || r.As != "" })
 	r.Only = cmp.Or(r.Only, r.backup.Only)
-	r.targets = map[id.Object]bool{}
-	for _, item := range r.items {
-		r.targets[cmp.Or(r.As, item.ID)] = true
+	if r.As != "" {
+		r.items = slices.DeleteFunc(r.items, func(item Item) bool { return !r.Only.Has(item.ID) })
 	}
-	switch {
-	case r.Only != "" && len(r.items)+len(r.backup.Absent) == 0:
+	if r.Only != "" && len(r.items)+len(r.backup.Absent) == 0 {
 		return r.notInBackup()
-	case r.As == "":
-		return nil
-	case r.Only == "" || len(r.items) != 1:
-		return errCopyOfMany
-	case r.As.IsInstance() != r.items[0].ID.IsInstance():
-		return errs.New(errs.Invalid, "bad_parameter", "An instance can be restored only as an instance, and only from one.")
-	case r.As != r.items[0].ID && !r.As.IsInstance():
-		r.items[0].Removed = false // a copy gets a script file, so that the data of a renamed script can follow it
-		return r.Sources.Archives.CheckCopy(r.items[0].ID, r.As)
+	}
+	from, many := r.Only.Stem()
+	if to, toMany := r.As.Stem(); to != "" && (from == "" || many != toMany || from.IsInstance() && !to.IsInstance()) {
+		return errs.New(errs.Invalid, "bad_parameter",
+			"Select what to restore as %q: an object for an object, an object or instance for an instance, or a wildcard for a wildcard.", r.As)
+	}
+	if err := r.selectMounted(ctx); err != nil {
+		return err
+	}
+	r.targets, r.kept = map[id.Object]bool{}, map[id.Object]bool{}
+	for i, item := range r.items {
+		target := r.target(item.ID)
+		r.targets[target] = true
+		if target != item.ID {
+			r.items[i].Removed = false // a copy gets a script file, so that the data of a renamed script can follow it
+		}
+		if instance.OldID(target) == item.ID {
+			r.backup.Absent = append(r.backup.Absent, item.ID)
+		}
 	}
 	return nil
 }
@@ -165,7 +175,7 @@ func (r *restore) takeOver() error {
 	if r.unfinished == "" {
 		return nil
 	}
-	i := slices.IndexFunc(r.items, func(item Item) bool { return cmp.Or(r.As, item.ID) == r.unfinished })
+	i := slices.IndexFunc(r.items, func(item Item) bool { return r.target(item.ID) == r.unfinished })
 	if i < 0 {
 		return errs.New(errs.Conflict, "import_in_progress",
 			"The restore of %q is unfinished. Restore that object first, or run \"station health\" for the cause.", r.unfinished)
@@ -174,10 +184,13 @@ func (r *restore) takeOver() error {
 	return nil
 }
 
-// planDeletions returns the objects that the backup records as absent but that exist, instances first. It includes the instances that
-// cannot outlive those objects, so that they are saved too. It adds them all to r.targets.
+// planDeletions returns the objects to delete that are not in r.targets yet, instances first, and adds them there. These are the objects
+// that the backup records as absent, the instances that cannot outlive them, and the mounted instances that restored tenants did not have.
 func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject, err error) {
-	var todo []id.Object
+	todo, err := r.surplus(ctx)
+	if err != nil {
+		return nil, err
+	}
 	for _, object := range r.backup.Absent {
 		exists, err := r.Sources.Archives.Exists(ctx, object)
 		if err != nil {
@@ -193,14 +206,11 @@ func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject
 			continue
 		}
 		found[todo[0]] = true
-		for _, prefix := range r.dependents(todo[0]) {
-			for info, err := range r.Sources.Archives.Stored(ctx, prefix) {
-				if err != nil {
-					return nil, err
-				}
-				todo = append(todo, info.Object)
-			}
+		more, err := r.dependents(ctx, todo[0])
+		if err != nil {
+			return nil, err
 		}
+		todo = append(todo, more...)
 	}
 	maps.Copy(r.targets, found)
 	for _, instances := range []bool{true, false} {
@@ -213,21 +223,26 @@ func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject
 	return deletions, nil
 }
 
-// dependents returns the prefixes of a script's instances, or of a tenant's mounted instances.
-func (r *restore) dependents(object id.Object) (prefixes []string) {
-	if !object.IsInstance() {
-		return []string{instance.Prefix(object)}
-	}
-	if p, _ := r.Sources.Instances.Policy(object.Script()); p != nil { // a script that does not load deletes no mounted instances
-		for _, script := range p.Mounts {
-			prefixes = append(prefixes, instance.Prefix(script)+object.Name()+instance.Separator)
+// dependents returns a script's instances and remnants, or a tenant's mounted instances.
+func (r *restore) dependents(ctx context.Context, object id.Object) (names []id.Object, err error) {
+	if object.IsInstance() {
+		record, err := r.liveRecord(ctx, object)
+		if err != nil {
+			return nil, err
 		}
+		return r.Sources.Instances.Mounted(ctx, object, record.Mounts...)
 	}
-	return prefixes
+	for info, err := range r.Sources.Archives.Stored(ctx, instance.Prefix(object)) {
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, info.Object)
+	}
+	return names, nil
 }
 
 func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, err error) {
-	p = RestoredObject{ID: cmp.Or(r.As, item.ID), Removed: item.Removed, Deleted: r.exports[section{objectsFolder, item.ID}].Remnant}
+	p = RestoredObject{ID: r.target(item.ID), Removed: item.Removed, Deleted: r.exportOf(item.ID).Remnant}
 	if p.Deleted && r.Only == instance.Selector(item.ID) && !r.backup.Replaced {
 		return p, errs.New(errs.NotFound, "", "The instance %q had been deleted before this backup. Restore an older backup.", item.ID)
 	}
@@ -236,7 +251,7 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 		return p, err
 	}
 	if p.ID.IsInstance() {
-		return p, r.checkScript(ctx, &p)
+		return p, cmp.Or(r.checkScript(ctx, &p), r.checkNewName(ctx, item, p.ID), r.checkOwner(ctx, item, p.ID))
 	}
 	if r.Sources.CheckInService(p.ID) == nil { // a script that never loaded has no stored data
 		p.Replaced = true
@@ -264,7 +279,7 @@ func (r *restore) checkScript(ctx context.Context, p *RestoredObject) error {
 
 // checkKeptInstances checks a restored script against those of its instances that the restore does not replace.
 func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.Object) ([]sources.Note, error) {
-	script := r.exports[section{objectsFolder, item.ID}].Script
+	script := r.exportOf(item.ID).Script
 	if script == nil || item.Removed {
 		return nil, nil
 	}
@@ -282,7 +297,7 @@ func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.O
 // withheld returns the restored object's host names if it must not serve them because they belong to another object. Otherwise, it
 // returns nil.
 func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]string, error) {
-	names := r.exports[section{objectsFolder, item.ID}].Hosts
+	names := r.exportOf(item.ID).Hosts
 	if target != item.ID && r.Sources.Sites.MayHaveHosts(item.ID) {
 		return names, nil
 	}
@@ -304,7 +319,7 @@ func (r *restore) warnOfMessages(ctx context.Context) {
 		return
 	}
 	for i, p := range r.plan.Objects {
-		uses := i < len(r.items) && r.exports[section{objectsFolder, r.items[i].ID}].Messages
+		uses := i < len(r.items) && r.exportOf(r.items[i].ID).Messages
 		if !uses && (p.Replaced || p.ID.IsInstance()) {
 			uses, _ = r.Sources.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
 		}

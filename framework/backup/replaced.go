@@ -11,7 +11,6 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -47,7 +46,7 @@ func (r *restore) freeze(ctx context.Context) {
 		}()
 		select {
 		case <-confirmed:
-			r.frozen.Store(station, request)
+			r.frozen.LoadOrStore(station, request)
 		case <-request.Done():
 		case <-time.After(r.Sources.Kernel.Limits.MaxTime + peerTimeout): // a call may have to finish first
 		}
@@ -71,7 +70,7 @@ func (r *restore) checkFrozen(p *RestoredObject) error {
 func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	var lacks *Failure
 	r.done.Saved, err = r.SaveReplaced(ctx, func(w io.Writer) (Manifest, error) {
-		c := r.newCreation(ctx, w, cmp.Or(instance.Selector(r.As), r.Only))
+		c := r.newCreation(ctx, w, cmp.Or(r.As, r.Only))
 		c.manifest.Replaced = true
 		if err := r.writeReplaced(ctx, c); err != nil {
 			return Manifest{}, err
@@ -122,6 +121,11 @@ func (r *restore) writeReplaced(ctx context.Context, c *creation) error {
 			c.manifest.Absent = append(c.manifest.Absent, p.ID)
 		}
 		r.Progress(Progress{Saving: true, Done: i + 1, Total: len(r.plan.Objects)})
+	}
+	for _, object := range slices.Sorted(maps.Keys(r.kept)) { // otherwise the reversal would delete them
+		if err := c.add(ctx, sources.Listed{Object: object}); err != nil {
+			return err
+		}
 	}
 	_, modules := r.usedModules()
 	for _, item := range r.backup.Modules {

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -48,18 +49,32 @@ func (s *Summary) Add(page Summary) {
 	s.Refusals = append(s.Refusals, page.Refusals[:min(len(page.Refusals), MaxNamed-len(s.Refusals))]...)
 }
 
-// Visit applies an action to one page of the instances whose IDs have the given prefix, starting after the given ID. next is the ID to
+// Visit applies an action to one page of the instances that a wildcard matches, starting after the given ID. next is the ID to
 // continue after, or empty after the last page. The action's errors are counted in the summary; Visit itself fails only if storage cannot
 // list the instances or ctx ends.
-func (m *Manager) Visit(ctx context.Context, prefix string, after id.Object, do Action) (s Summary, next id.Object, err error) {
-	page, next, err := m.Kernel.ListInstances(ctx, storage.ObjectsQuery{Prefix: prefix, After: after, Limit: PageSize})
+func (m *Manager) Visit(ctx context.Context, only instance.Selector, after id.Object, do Action) (s Summary, next id.Object, err error) {
+	return m.visit(ctx, only, after, instance.Exists, do)
+}
+
+func (m *Manager) visit(
+	ctx context.Context, only instance.Selector, after id.Object, includes func(storage.ObjectInfo) bool, do Action,
+) (s Summary, next id.Object, err error) {
+	prefix, _ := only.Stem()
+	page, err := m.Directory().Objects(ctx, storage.ObjectsQuery{Prefix: string(prefix), After: after, Limit: PageSize})
 	if err != nil {
 		return s, "", err
+	}
+	if len(page) == PageSize {
+		next = page[PageSize-1].Object
 	}
 	outcomes := make([]Summary, len(page))
 	var g errgroup.Group
 	g.SetLimit(visitors)
-	for i, name := range page {
+	for i, info := range page {
+		name := info.Object
+		if !includes(info) || !only.Matches(name) {
+			continue
+		}
 		g.Go(func() error {
 			if ctx.Err() != nil {
 				return errs.Wrap(errs.Unavailable, "instances.Visit", ctx.Err(), "The operation was interrupted. Run it again to finish.")

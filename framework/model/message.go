@@ -12,6 +12,7 @@ const MessageMethod = "MESSAGE"
 type Message struct {
 	Sender     id.Object
 	Run        string // name of the global function to call
+	Key        string // in the sender's outbox
 	ReceiptKey string
 	Number     uint64
 
@@ -28,6 +29,6 @@ func MessageCall(sender id.Object, m *messages.Message) Call {
 		Method:    MessageMethod,
 		RequestID: m.RequestID,
 		Body:      m.Value,
-		Message:   &Message{Sender: sender, Run: m.Run, ReceiptKey: m.ReceiptKey(), Number: m.Number},
+		Message:   &Message{Sender: sender, Run: m.Run, Key: m.Key(), ReceiptKey: m.ReceiptKey(), Number: m.Number},
 	}
 }

@@ -7,8 +7,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
@@ -22,6 +24,8 @@ const (
 	maxBatch      = 100     // messages per batch
 	maxBatchBytes = 1 << 20 // a batch ends with the message that reaches this size
 	maxDiscarded  = 10_000  // messages that one commit discards
+	// retriesBeforeDeletion is how often a message is retried before a deletion behind it discards it.
+	retriesBeforeDeletion = 2
 	// deliveryTime is how long a running delivery job is postponed, and therefore how late it resumes after a crash. A delivery can
 	// take longer, because its job cannot start twice.
 	deliveryTime = 2 * time.Second
@@ -60,6 +64,11 @@ func (s *Scheduler) recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Me
 	for i := range applied {
 		keys = append(keys, applied[i].Key())
 	}
+	if result.Applied == 0 && result.Error != "" && (result.permanent || result.Refused && j.Failed >= retriesBeforeDeletion) {
+		if keys = aheadOfDeletion(tx.State(), j.Delivery.Queue); len(keys) > 0 {
+			result = outcome{Applied: len(keys), Discarded: true}
+		}
+	}
 	empty := tx.RemoveMessages(j.Delivery.Queue, keys)
 	if _, found := jobs.Lookup(tx.Get, j.Key(), j.RunKey()); !found { // an import has replaced the job
 		return nil
@@ -70,6 +79,9 @@ func (s *Scheduler) recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Me
 		tx.PutJob(after)
 	}
 	switch {
+	case result.Discarded:
+		return tx.Log(storage.Warning, fmt.Sprintf("discarded %s to %s because of its deletion",
+			textutil.Count(len(keys), "message"), j.Delivery.Queue), nil)
 	case result.Error == "":
 		after = nil
 	case result.Applied > 0: // the earlier failures were those of another message
@@ -80,6 +92,17 @@ func (s *Scheduler) recordBatch(tx kernel.Tx, j *jobs.Job, applied []messages.Me
 		return nil
 	}
 	return tx.Log(note.Level, note.Message, note.Fields)
+}
+
+// aheadOfDeletion returns the keys of the messages that precede a queue's first deletion, or nil if the queue has no deletion.
+func aheadOfDeletion(state *memtable.State, queue messages.Queue) (keys []string) {
+	for key, value := range state.Prefixed(queue.Prefix()) {
+		if m, ok := messages.Parse(key, value); ok && m.Run == instance.DeleteMessage {
+			return keys
+		}
+		keys = append(keys, key)
+	}
+	return nil
 }
 
 // firstMessages returns the next batch of a job's queue. If the first message must not be delivered, the batch is empty and refusal

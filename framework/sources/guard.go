@@ -134,9 +134,7 @@ func (o *Manager) checkInstances(ctx context.Context, s *Step, t terms) error {
 		return err
 	}
 	var problem string
-	if t.restored && policy != nil { // the object's keys are the index of instances that may not have been restored yet
-		problem = o.Instances.CheckMounts(s.Object, policy)
-	} else {
+	if !t.restored || policy == nil { // a restored object's keys are the index of instances that may not have been restored yet
 		problem, err = o.Instances.CheckVersion(ctx, s.Object, policy)
 	}
 	if problem != "" {

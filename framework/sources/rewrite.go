@@ -14,6 +14,9 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
 	"github.com/dbbasic/station/sdk/storage/text"
@@ -21,10 +24,12 @@ import (
 
 // The parts of an archive that are rewritten. See package archive.
 const (
-	statePart   = "state.tsv"
-	versionList = "versions/metadata.tsv"
-	logParts    = "logs/"
-	endPart     = "end.tsv"
+	headerPart   = "object.tsv"
+	versionParts = "versions/"
+	statePart    = "state.tsv"
+	versionList  = "versions/metadata.tsv"
+	logParts     = "logs/"
+	endPart      = "end.tsv"
 )
 
 // maxLogPart is the maximum size in bytes of a log part that is renumbered. An export writes parts of up to 1 MiB plus one entry.
@@ -34,13 +39,33 @@ const maxLogPart = 128 << 20
 // renumber the versions, the rewriter also updates the version numbers in the history and the log. Invalid lines are passed through for the
 // validator to report.
 type rewriter struct {
-	edit  func(*storage.Version)
-	after archive.After       // zero if the versions keep their numbers
-	note  storage.StateChange // added to the state, so that it is stored atomically with the object
+	edit     func(*storage.Version)
+	after    archive.After         // zero if the versions keep their numbers
+	notes    []storage.StateChange // added to the state, so that they are stored atomically with the object
+	dataOnly bool                  // the versions are dropped, because an ordinary object becomes an instance
 
 	to          *tar.Writer
 	state       [][]byte // held back until the version list has been read
 	first, last uint64   // the numbers of the oldest and the newest version in the archive
+}
+
+func newRewriter(e *validator) *rewriter {
+	now, _ := e.o.Kernel.Clock.Next()
+	stamp := hlc.Stamp{Time: now, Station: e.o.Kernel.Station}
+	w := &rewriter{edit: e.editVersion, after: e.after, notes: []storage.StateChange{history.ImportNote(stamp)}}
+	if !e.object.IsInstance() {
+		return w
+	}
+	w.dataOnly = e.restore.Head > 0
+	if w.dataOnly {
+		w.notes = append(w.notes, storage.StateChange{Key: keyspace.Instance, Value: instance.Record{}.Value(), Stamp: stamp})
+	}
+	// An instance's history refers to the versions of its script.
+	w.after, w.first, w.last = archive.After{Head: e.restore.Renumbered}, 1, maxNumber
+	if w.dataOnly || e.restore.Foreign { // no version is in range, so an undo by version never matches
+		w.after.Head, w.last = 1, 0
+	}
+	return w
 }
 
 // rewrite returns a reader for the rewritten form of the archive in r. That reader does not reach EOF before r does, and closing it also
@@ -86,10 +111,12 @@ func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 	case h.Name == statePart:
 		w.state, err = readLines(content)
 		return err
-	case h.Name == endPart:
-		return w.copyCounts(content)
+	case h.Name == endPart, h.Name == headerPart:
+		return w.copyCounts(h.Name, content)
 	case h.Name == versionList:
 		return w.copyVersions(content)
+	case strings.HasPrefix(h.Name, versionParts) && w.dataOnly:
+		return nil
 	case strings.HasPrefix(h.Name, logParts) && renumbers:
 		return w.copyLog(h, content)
 	}
@@ -115,40 +142,50 @@ func (w *rewriter) copyVersions(content io.Reader) error {
 	if err != nil {
 		return err
 	}
+	if w.dataOnly {
+		lines = [][]byte{[]byte(text.VersionsHeader)}
+	}
 	editLines(lines, text.VersionsColumns, w.editVersion)
 	if w.after != (archive.After{}) {
 		editLines(w.state, text.StateColumns, w.editChange)
 	}
-	if err := w.writePart(statePart, w.withNote(w.state)); err != nil {
+	for _, note := range w.notes {
+		w.state = withNote(w.state, note)
+	}
+	if err := w.writePart(statePart, w.state); err != nil {
 		return err
 	}
 	w.state = nil
 	return w.writePart(versionList, lines)
 }
 
-// withNote inserts the note among the lines of the state, which are a header followed by the keys in order.
-func (w *rewriter) withNote(lines [][]byte) [][]byte {
+// withNote inserts a note among the lines of the state, which are a header followed by the keys in order.
+func withNote(lines [][]byte, note storage.StateChange) [][]byte {
 	at := sort.Search(len(lines), func(i int) bool {
 		column, _, _ := bytes.Cut(lines[i], []byte("\t"))
 		key, _ := text.Parse(column)
-		return i > 0 && string(key) > w.note.Key
+		return i > 0 && string(key) > note.Key
 	})
-	return slices.Insert(lines, at, text.Seal(text.AppendChange(nil, &w.note), 0))
+	return slices.Insert(lines, at, text.Seal(text.AppendChange(nil, &note), 0))
 }
 
-// copyCounts adds the note to the number of keys in the last part.
-func (w *rewriter) copyCounts(content io.Reader) error {
+// copyCounts corrects the numbers of keys and versions in the first or the last part.
+func (w *rewriter) copyCounts(part string, content io.Reader) error {
 	lines, err := readLines(content)
 	if err != nil {
 		return err
 	}
 	editLines(lines, 2, func(cols [][]byte, _ text.Verdict) []byte {
-		if n, ok := text.ParseNumber(cols[1]); ok && string(cols[0]) == "keys" {
-			return fmt.Appendf(nil, "keys\t%d", n+1)
+		n, ok := text.ParseNumber(cols[1])
+		switch name := string(cols[0]); {
+		case ok && name == "keys":
+			return fmt.Appendf(nil, "keys\t%d", n+uint64(len(w.notes)))
+		case w.dataOnly && (name == "head" || name == "versions"):
+			return []byte(name + "\t0")
 		}
 		return nil
 	})
-	return w.writePart(endPart, lines)
+	return w.writePart(part, lines)
 }
 
 func (w *rewriter) copyLog(h *tar.Header, content io.Reader) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // Limits on tokens and logins.
@@ -132,6 +133,16 @@ func decode(name string, stored json.RawMessage) *record {
 
 // List returns all tokens, including expired ones, sorted by name.
 func (m *Manager) List() []Token { return slices.Clone(m.current().tokens) }
+
+// Naming returns the name of an unexpired token whose scope names a tenant, or "" if there is none.
+func (m *Manager) Naming(tenant id.Object) string {
+	for _, t := range m.current().tokens {
+		if t.Only.Names(tenant) && !t.Expired(time.Now()) {
+			return t.Name
+		}
+	}
+	return ""
+}
 
 // Verify returns the credential for a secret. It returns errs.Unauthorized if the secret is unknown, expired or revoked.
 func (m *Manager) Verify(ctx context.Context, kind Kind, presented string) (*Credential, error) {

@@ -4,12 +4,13 @@ import "github.com/dbbasic/station/sdk/id"
 
 // InstancesStatus describes a script's instances, and the background update that applies new migrations, schedules and options to them.
 type InstancesStatus struct {
-	Count    int64             `json:"count"`
-	Max      int64             `json:"max"`
-	Updating bool              `json:"updating"`
-	Visited  int               `json:"visited"`  // instances that the current or last update has visited
-	Failed   int               `json:"failed"`   // instances that cannot be updated
-	Failures []RefusedInstance `json:"failures"` // the first ten of them
+	Count     int64             `json:"count"`
+	Max       int64             `json:"max"`
+	PerTenant bool              `json:"per_tenant,omitzero"` // max applies to each tenant separately
+	Updating  bool              `json:"updating"`
+	Visited   int               `json:"visited"`  // instances that the current or last update has visited
+	Failed    int               `json:"failed"`   // instances that cannot be updated
+	Failures  []RefusedInstance `json:"failures"` // the first ten of them
 }
 
 // InstancesVisited is the result of applying an operation to one page of a script's instances.

@@ -50,7 +50,7 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 	jobs.Unthrottled = true
 	jobs.Options = scheduler.Options{
 		Queue: scheduler.Queue{Kernel: s.kernel}, Store: s.store, Outgoing: mock, Log: s.kernel.Log,
-		Courier: &scheduler.Courier{Kernel: s.kernel, Delete: s.instances.ApplyDeletion},
+		Courier: &scheduler.Courier{Kernel: s.kernel, Instances: s.instances},
 		IsHome:  func(id.Object) bool { return true }, Settle: s.instances.Settle,
 	}
 	err := s.kernel.UpdateJobs(ctx, s.call.Object, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })

@@ -70,7 +70,7 @@ func (c saas) run(line string) {
 func TestTenantsAcrossHomes(t *testing.T) {
 	t.Parallel()
 	c := newSaaS(t)
-	c.want("POST", "/objects/room:ada.lobby", "", "does not exist")
+	c.want("POST", "/objects/room:salon.ada.lobby", "", "does not exist")
 	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
 	c.want("GET", "/objects/site", "", `"ids":["salon:ada"]`)
 	c.await("/objects/site", `"indexed":1`)
@@ -79,24 +79,26 @@ func TestTenantsAcrossHomes(t *testing.T) {
 		t.Fatal(r)
 	}
 	c.want("DELETE", "/api/objects/room", "", "has_instances")
-	c.want("POST", "/api/cluster/move", `{"object_id":"room:ada.lobby","to_station":"station1"}`, "needs_script")
+	c.want("POST", "/api/cluster/move", `{"object_id":"room:salon.ada.lobby","to_station":"station1"}`, "needs_script")
 
 	c.run("station backup create --to backup.tar")
-	for _, restore := range []string{"room:ada.lobby", ""} {
-		c.want("POST", "/objects/room:ada.lobby", "", `"count":2`)
+	for _, restore := range []string{"room:salon.ada.lobby", ""} {
+		c.want("POST", "/objects/room:salon.ada.lobby", "", `"count":2`)
 		c.run("station restore --from backup.tar --yes " + restore)
-		c.AwaitEqual(t, "room:ada.lobby")
+		c.AwaitEqual(t, "room:salon.ada.lobby")
 		c.Move(t, "room", c.Members[1])
-		c.want("GET", "/objects/room:ada.lobby", "", `"count":1,"note":"post 1"`)
+		c.want("GET", "/objects/room:salon.ada.lobby", "", `"count":1,"note":"post 1"`)
 	}
 
 	c.Move(t, "salon", c.Members[2])
 	c.want("PUT", "/objects/site", `{"name":"ada"}`, `"found":true`)
 	c.await("/objects/site", `"indexed":0`)
 	c.await("/api/objects?prefix=salon:", `"count":0`)
+	c.want("POST", "/objects/site", `{"name":"ada"}`, "name_retired")
+	c.run("station rm salon:ada --release --yes")
 	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
-	c.want("GET", "/objects/room:ada.lobby", "", `"count":0`)
-	c.run("station rm 'salon:*' --yes && station rm salon --yes && station rm room --yes")
+	c.want("GET", "/objects/room:salon.ada.lobby", "", `"count":0`)
+	c.run("station rm 'salon:*' --release --yes && station rm salon --yes && station rm room --yes")
 	c.want("GET", "/api/cluster/conflicts", "", `"conflicts":[]`)
 }
 
@@ -156,11 +158,11 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 	old := c.Members[2]
 	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
 	c.Move(t, "salon", old)
-	c.want("POST", "/objects/room:ada.lobby", "", `"count":1`)
-	c.AwaitEqual(t, "room:ada.lobby")
+	c.want("POST", "/objects/room:salon.ada.lobby", "", `"count":1`)
+	c.AwaitEqual(t, "room:salon.ada.lobby")
 	c.Members[0].Kill()
 	c.Members[1].Kill()
-	for _, path := range []string{"/objects/room:ada.private", "/api/objects/salon:bob/create", "/objects/room:bob.lobby"} {
+	for _, path := range []string{"/objects/room:salon.ada.private", "/api/objects/salon:bob/create", "/objects/room:salon.bob.lobby"} {
 		if r := c.Request("POST", old, path, ""); r.Status >= http.StatusMultipleChoices {
 			t.Fatalf("%s: %v", path, r)
 		}
@@ -170,17 +172,20 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 	c.Start(t, c.Members[1])
 	c.Move(t, "salon", c.Members[0])
 	c.Move(t, "room", c.Members[1])
-	c.want("DELETE", "/api/objects/salon:ada", "", "200 ")
+	c.want("DELETE", "/api/objects/salon:ada?release=true", "", "200 ")
 	c.want("POST", "/objects/site", `{"name":"ada"}`, "201 ")
 
 	c.Members[1].Kill() // so that the rooms open again while the old home responds
 	c.Start(t, old)
 	c.Start(t, c.Members[1])
-	for _, object := range []string{"salon:bob", "room:bob.lobby", "room:ada.private"} {
+	for _, object := range []string{"salon:bob", "room:salon.bob.lobby", "room:salon.ada.private"} {
 		c.await("/api/cluster/conflicts", `"object_id":"`+object+`"`)
 	}
 	c.AwaitAllVoting(t)
-	c.fails("station cluster conflicts apply --all --force --yes", `"room:ada.private" belonged to another tenant`, "Applied 2 conflicts.")
-	c.want("GET", "/objects/room:bob.lobby", "", `"count":1,"note":"post 1"`)
-	c.want("GET", "/objects/room:ada.private", "", `"count":0`)
+	c.fails("station cluster conflicts apply --all --force --yes",
+		`"room:salon.ada.private" belonged to another tenant`, "Applied 2 conflicts.")
+	c.want("GET", "/objects/room:salon.bob.lobby", "", `"count":1,"note":"post 1"`)
+	c.want("GET", "/objects/room:salon.ada.private", "", `"count":0`)
+	c.run("station rm salon:ada --yes 2>&1 | grep 'conflicts still hold some of the data: room:salon.ada.private'")
+	c.run("station cluster conflicts discard salon:ada --yes | grep 'Discarded 1 conflict'")
 }

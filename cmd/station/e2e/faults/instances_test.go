@@ -94,13 +94,13 @@ function POST() state.incr("posts") end`,
 		var clients sync.WaitGroup
 		for c := range 4 {
 			clients.Go(func() {
-				for i := 0; s.do("POST", fmt.Sprintf("/objects/room:ada.%d-%d", c, i), "").Status == http.StatusNoContent; i++ {
+				for i := 0; s.do("POST", fmt.Sprintf("/objects/room:salon.ada.%d-%d", c, i), "").Status == http.StatusNoContent; i++ {
 					written.Add(1)
 				}
 			})
 		}
 		stationtest.Until(t, "rooms are created", func() bool { return written.Load() > 120 })
-		s.Fetch("DELETE", "/api/objects/salon:ada", nil, http.StatusOK)
+		s.Fetch("DELETE", "/api/objects/salon:ada?release=true", nil, http.StatusOK)
 		if round%2 == 1 {
 			s.Kill()
 			clients.Wait()

@@ -120,3 +120,21 @@ func (c *call) resolveConflicts(verb, done, method, suffix string) error {
 	}
 	return nil
 }
+
+// warnOfConflicts names the conflicts that still hold data of the objects that "station rm" has deleted.
+func (c *call) warnOfConflicts() {
+	_, all, err := c.conflicts()
+	if err != nil && cli.ExitCode(err) != cli.Denied { // conflicts are not the concern of a limited token
+		c.warn("cannot check whether conflicts still hold some of the data: " + err.Error())
+	}
+	var left []string
+	for _, conflict := range all.Conflicts {
+		if instance.Selector(c.arg(0)).Has(conflict.ObjectID) {
+			left = append(left, conflict.ConflictID)
+		}
+	}
+	if len(left) > 0 {
+		c.warn(fmt.Sprintf(`conflicts still hold some of the data: %s; delete them with "station cluster conflicts discard '%s'"`,
+			someOf(left), c.arg(0)))
+	}
+}

@@ -12,7 +12,9 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/scheduler"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 var jobCommands = []command{
@@ -41,7 +43,7 @@ func retryJobs(c *call) error {
 		return err
 	}
 	failing = slices.DeleteFunc(failing, func(o apitypes.JobSummary) bool {
-		return o.Failed+o.Retrying == 0 || !strings.HasPrefix(string(o.ObjectID), strings.TrimSuffix(c.arg(0), "*"))
+		return o.Failed+o.Retrying == 0 || !instance.Selector(c.arg(0)).Matches(o.ObjectID)
 	})
 	if len(failing) == 0 {
 		fmt.Fprintf(c.OutOrStdout(), "No jobs of %s have failed.\n", c.arg(0))
@@ -52,24 +54,30 @@ func retryJobs(c *call) error {
 	return err
 }
 
-// resumeJobs resumes the jobs of one object or of all objects whose jobs are stopped. An error for one object does not affect the others.
+// resumeJobs resumes the jobs of the selected objects, or of all except copies. An error for one object does not affect the others.
 func resumeJobs(c *call) error {
 	if c.is("all") == (len(c.args) > 0) {
 		return cli.Usage("specify either ID or --all")
 	}
-	if !c.is("all") {
-		return manageJob(c)
+	only := instance.Selector(c.arg(0))
+	single := !c.is("all") && !c.selectsInstances()
+	if single {
+		if err := manageJob(c); err != nil || !id.Object(only).IsInstance() {
+			return err
+		}
 	}
 	stopped, err := jobSummaries(c)
 	if err != nil {
 		return err
 	}
-	stopped = slices.DeleteFunc(stopped, func(o apitypes.JobSummary) bool { return o.State != "stopped" })
-	if len(stopped) == 0 {
+	stopped = slices.DeleteFunc(stopped, func(o apitypes.JobSummary) bool {
+		return o.State != "stopped" || !only.Has(o.ObjectID) || string(o.ObjectID) == c.arg(0)
+	})
+	if len(stopped) == 0 && !single {
 		fmt.Fprintln(c.OutOrStdout(), "No jobs are paused.")
 	}
 	for _, o := range stopped {
-		if o.CopyOf != "" {
+		if o.CopyOf != "" && c.is("all") {
 			fmt.Fprintln(c.OutOrStdout(), cli.Visible(string(o.ObjectID)+": Skipped. "+o.Error, ""))
 			continue
 		}

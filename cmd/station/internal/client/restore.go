@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/backup/schedule"
-	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/framework/model/instance"
 )
 
 const (
@@ -33,11 +33,11 @@ func buildRestore(own Locate) *cobra.Command {
 	f.String("from", "", "restore from this backup `FILE` (- for standard input)")
 	f.String("backup", "", "restore from a backup that the station keeps: latest, an ID from \"station backup ls\", "+
 		"or the newest one from this `time` or earlier, such as '2026-01-31 14:00' or 2d")
-	f.String("as", "", "restore the object as a copy with this `ID`, leaving the original unchanged")
+	f.String("as", "", "restore the selection as a copy with this `ID` or wildcard, leaving the original unchanged")
 	f.Bool("dry-run", false, "show the preview and change nothing")
 	f.Bool("discard", false, "restore even if the data that it replaces cannot be saved first")
 	cmd := build(own, f, []command{{"restore", "from backup as dry-run yes discard force", restoreBackup}})[0]
-	cmd.Flag("force").Usage = "restore an object that had lost state, or a script that does not fit the instances that stay"
+	cmd.Flag("force").Usage = "accept lost state, replace another tenant, or restore a script that does not fit the instances that stay"
 	return cmd
 }
 
@@ -93,7 +93,7 @@ func (c *call) restoreQuery() (path string, once bool, err error) {
 		path = query(path, "object", c.arg(0))
 	}
 	if c.Flags().Changed("as") {
-		if _, err := id.ParseObject(c.text("as")); err != nil {
+		if err := instance.Selector(c.text("as")).Check(); err != nil {
 			return "", false, cli.Exit(cli.Misused, err)
 		}
 		path = query(path, "as", c.text("as"))
@@ -212,7 +212,7 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 	list("create", created)
 	list("replace", replaced)
 	list("delete", deleted)
-	list("restore only the messages of", remnants)
+	list("restore only the messages or retired names of", remnants)
 	fmt.Fprintln(out, "Changes that were made after the backup are not in it.")
 	if len(replaced)+len(deleted) > 0 {
 		fmt.Fprintln(out, "The current data is saved first, and kept for 7 days.")

@@ -1,0 +1,175 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// A tenant is restored together with its mounted instances, and a mounted instance only under the tenant that it belonged to.
+
+// liveRecord returns the record that an instance has on the station.
+func (r *restore) liveRecord(ctx context.Context, name id.Object) (instance.Record, error) {
+	record, err := r.Sources.Instances.RecordOf(ctx, name)
+	if errs.Is(err, errs.Corrupt) { // damaged data must not block its own repair
+		return record, nil
+	}
+	return record, err
+}
+
+// selectMounted moves the mounted instances to the end of r.items, and drops those that would not have their tenant. It names these, and
+// the old IDs that belong to a selected tenant but are not selected.
+func (r *restore) selectMounted(ctx context.Context) error {
+	var first, last []Item
+	var skipped, old []id.Object
+	lives := map[id.Object]string{} // of the restored objects, by target; empty for a script or a remnant
+	oldPrefixes := map[string]bool{}
+	for _, item := range r.items {
+		record := r.exportOf(item.ID).Record
+		lives[r.target(item.ID)] = record.Life
+		for _, script := range record.Mounts {
+			oldPrefixes[instance.Prefix(script)+item.ID.Name()] = true
+		}
+	}
+	for _, item := range r.items {
+		if !strings.Contains(r.target(item.ID).Name(), instance.Separator) {
+			first = append(first, item)
+		} else if has, err := r.hasTenant(ctx, item, lives); err != nil {
+			return err
+		} else if has {
+			last = append(last, item)
+		} else if !r.exportOf(item.ID).Remnant {
+			skipped = append(skipped, item.ID)
+		}
+	}
+	r.items = slices.Concat(first, last)
+	if len(skipped) > 0 {
+		const reason = "A mounted instance is restored only under the tenant that it belonged to."
+		if len(r.items) == 0 {
+			return errs.New(errs.Conflict, "other_instance", "Cannot restore %s. %s Restore that tenant.", textutil.Some(skipped), reason)
+		}
+		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf("This restore skips %s. %s", textutil.Some(skipped), reason))
+	}
+	for _, item := range r.backup.Objects {
+		tenant, _, _ := strings.Cut(item.ID.Name(), instance.Separator)
+		if instance.IsOldID(item.ID) && oldPrefixes[instance.Prefix(item.ID.Script())+tenant] && !r.Only.Has(item.ID) {
+			old = append(old, item.ID)
+		}
+	}
+	if len(old) > 0 {
+		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf("This restore skips %s, because those are IDs of version 0.1. "+
+			"Restore '%s:TENANT.*' with --as '%[2]s:SCRIPT.TENANT.*' next.", textutil.Some(old), old[0].Script()))
+	}
+	return nil
+}
+
+// hasTenant reports whether an item whose target has a dot in its name can be restored. lives is as in selectMounted.
+func (r *restore) hasTenant(ctx context.Context, item Item, lives map[id.Object]string) (bool, error) {
+	e, target := r.exportOf(item.ID), r.target(item.ID)
+	tenant, mounted := instance.TenantOf(target)
+	if !mounted || e.Remnant && target == item.ID {
+		return target == item.ID, nil
+	}
+	life, restored := lives[tenant]
+	if !restored {
+		owner, err := r.liveRecord(ctx, tenant)
+		if err != nil {
+			return false, err
+		}
+		life = owner.Life
+	}
+	if _, known := lives[tenant.Script()]; life == "" && !known && r.Only == "" { // an old ID with several dots
+		return true, nil
+	}
+	return life != "" && cmp.Or(e.Record.Tenant, life) == life, nil
+}
+
+// checkNewName returns an error if an item cannot be restored as the given instance.
+func (r *restore) checkNewName(ctx context.Context, item Item, target id.Object) error {
+	if target == item.ID {
+		return nil
+	}
+	if _, err := id.ParseObject(string(target)); err != nil {
+		return err
+	}
+	e := r.exportOf(item.ID)
+	if e.Index {
+		return errs.New(errs.Invalid, "bad_parameter", "%q has instances, so it cannot become one. Select \"%[1]s:NAME\" instead.", item.ID)
+	}
+	if i := slices.IndexFunc(e.Receivers, r.Only.Has); i >= 0 && !r.Force {
+		return errs.New(errs.Conflict, "messages_waiting", "In this backup, %q has undelivered messages, which would still go to %q. "+
+			"Make a new backup once they have been delivered, or pass --force and cancel them.", item.ID, e.Receivers[i])
+	}
+	p, err := r.Sources.Instances.Policy(target.Script())
+	if p == nil { // checkScript decides
+		return err
+	}
+	return r.Sources.Instances.CheckName(ctx, target, p)
+}
+
+// checkOwner refuses to restore a tenant under a name that another tenant has or has retired, whose tokens would still apply.
+func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) error {
+	if r.Force || !r.mayBeTenant(item) {
+		return nil
+	}
+	owner, err := r.liveRecord(ctx, target)
+	if err != nil || !owner.Tenants {
+		return err
+	}
+	retired, err := r.Sources.Instances.Retirement(ctx, target)
+	if err != nil && !errs.Is(err, errs.Corrupt) {
+		return err
+	}
+	e := r.exportOf(item.ID)
+	if life := cmp.Or(owner.Life, retired.Life); life == "" || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
+		return nil
+	}
+	return errs.New(errs.Conflict, "other_instance", "The name %q belongs to another tenant than the one in the backup, or is retired. "+
+		"Choose another name with --as, or pass --force to replace that tenant, whose tokens stay valid.", target)
+}
+
+// mayBeTenant reports whether an item is a tenant in the backup, or its target's script may have tenants.
+func (r *restore) mayBeTenant(item Item) bool {
+	target := r.target(item.ID)
+	p, _ := r.Sources.Instances.Policy(target.Script()) // a script that does not load may have tenants
+	return target.IsInstance() && (p == nil || p.Tenants || r.exportOf(item.ID).Record.Tenants)
+}
+
+// surplus returns the mounted instances that the restored tenants did not have at the time of the backup. It adds those to r.kept that
+// the backup could not read, or has only under an old ID that is not selected.
+func (r *restore) surplus(ctx context.Context) (names []id.Object, err error) {
+	skipped := map[id.Object]bool{}
+	for _, item := range r.backup.Objects {
+		if instance.IsOldID(item.ID) && !r.targets[item.ID] {
+			skipped[item.ID] = true
+		}
+	}
+	for _, item := range r.items {
+		if !r.mayBeTenant(item) {
+			continue
+		}
+		mounted, err := r.dependents(ctx, r.target(item.ID))
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range slices.DeleteFunc(mounted, func(name id.Object) bool { return r.targets[name] }) {
+			unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool { return instance.Selector(f.Name).Matches(name) })
+			switch live, err := r.liveRecord(ctx, name); {
+			case err != nil:
+				return nil, err
+			case (unread || skipped[instance.OldID(name)]) && live.Tenant == r.exportOf(item.ID).Record.Life:
+				r.kept[name] = true
+			default:
+				names = append(names, name)
+			}
+		}
+	}
+	return names, nil
+}

@@ -1,0 +1,176 @@
+package instances
+
+import (
+	"context"
+	"encoding/json"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// pageGap is how long DeleteAll waits for the request for its next page before it counts as interrupted.
+const pageGap = time.Minute
+
+// deletion describes how to delete an instance.
+type deletion struct {
+	Life    string            // if set, an instance with another life stays
+	Among   instance.Selector // the messages to these objects are discarded
+	Release bool
+}
+
+// Deleted is the result of deleting an instance.
+type Deleted struct {
+	Existed bool
+	Tenant  bool // the name was retired or released
+}
+
+// Delete deletes an instance with its history, files and log, and a tenant with its mounted instances. Messages that they have sent to
+// other objects are still delivered. A tenant's name is retired unless release is set, which also frees a name that is retired already.
+// Delete returns errs.NotFound if there is nothing to do, and errs.Conflict if a token prevents the release. It also works while the
+// script is out of service.
+func (m *Manager) Delete(ctx context.Context, name id.Object, release bool) (Deleted, error) {
+	done, err := m.deleteAndSettle(ctx, name, deletion{Among: instance.Selector(name), Release: release})
+	if err == nil && done == (Deleted{}) {
+		err = kernel.NotInService(name)
+	}
+	return done, err
+}
+
+func (m *Manager) deleteAndSettle(ctx context.Context, name id.Object, d deletion) (Deleted, error) {
+	done, err := m.at.delete(ctx, name, d)
+	if err != nil {
+		return done, err
+	}
+	if _, err := m.SettleMarks(ctx, name); err != nil {
+		m.Log.Debug("the cleanup after deleting an instance continues in the background", "object", name, "error", err)
+	}
+	return done, nil
+}
+
+// DeleteAll is Visit with Delete as the action, but also discards the messages among the selected instances. Until the last page, such a
+// message cannot create its receiver. DeleteAll must run at the script's home.
+func (m *Manager) DeleteAll(ctx context.Context, only instance.Selector, after id.Object, release bool) (Summary, id.Object, error) {
+	script := id.Object(only).Script()
+	q := m.quotaOf(script)
+	q.deleting.Store(only, time.Now().Add(pageGap))
+	if err := m.awaitCreations(ctx, script, none{}); err != nil {
+		return Summary{}, "", err
+	}
+	s, next, err := m.visit(ctx, only, after, instance.IsKept, func(ctx context.Context, name id.Object) (bool, error) {
+		done, err := m.deleteAndSettle(ctx, name, deletion{Among: only, Release: release})
+		q.deleting.Store(only, time.Now().Add(pageGap))
+		return done != Deleted{}, err
+	})
+	if next == "" {
+		q.deleting.Delete(only)
+	}
+	s.Unchanged = 0 // remnants
+	return s, next, err
+}
+
+// checkSender returns an error if an instance would be created by a message that DeleteAll is about to discard, or that it has discarded
+// while the message was on its way. The caller holds a unit of q.creations, so a DeleteAll that starts later finds the instance.
+func (m *Manager) checkSender(ctx context.Context, q *quota, r reservation) error {
+	if r.Sender == "" {
+		return nil
+	}
+	refusal := errs.New(errs.Busy, model.InstanceDeleting, "%q is being deleted together with the sender.", r.Name)
+	for key, until := range q.deleting.Range {
+		if only := key.(instance.Selector); time.Now().After(until.(time.Time)) {
+			q.deleting.CompareAndDelete(key, until)
+		} else if only.Has(r.Sender) && only.Has(r.Name) {
+			return refusal
+		}
+	}
+	if queued, err := m.storedKey(ctx, r.Sender, r.Message); err != nil || queued != nil {
+		return err
+	}
+	return refusal
+}
+
+// ApplyDeletion applies the message that objects.delete has sent. Applying it again has no effect.
+func (m *Manager) ApplyDeletion(ctx context.Context, name id.Object, value []byte) error {
+	var life string
+	if err := json.Unmarshal(value, &life); err != nil || life == "" || !name.IsInstance() {
+		return errs.New(errs.Corrupt, "", "The request to delete %q is damaged.", name)
+	}
+	_, err := m.at.delete(ctx, name, deletion{Life: life, Among: instance.Selector(name)})
+	return err
+}
+
+func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (done Deleted, err error) {
+	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		if err := m.Kernel.CheckNotFrozen(name); err != nil { // the restore would bring the instance back
+			return err
+		}
+		r, exists := tx.Instance()
+		if d.Life != "" && d.Life != r.Life {
+			return nil
+		}
+		done = Deleted{Existed: exists || tx.CheckIntact() != nil, Tenant: r.Tenants} // the record may be lost
+		if d.Release && isTaken(tx) {
+			done.Tenant = true
+			if token := m.releaseUnlessGranted(tx, name); token != "" {
+				return errs.New(errs.Conflict, "name_granted", "Nothing was changed, because the token %q would have access to the next "+
+					"owner of %q. Run \"station token revoke %[1]s\" first.", token, name)
+			}
+		}
+		tx.DiscardMessages(d.Among.Has)
+		if done.Existed {
+			tx.DeleteInstance()
+		}
+		return nil
+	})
+	return done, err
+}
+
+// isTaken reports whether a transaction's object is a tenant or a retired name.
+func isTaken(tx kernel.Tx) bool {
+	r, _ := tx.Instance()
+	retired, _ := tx.Get(keyspace.Retired)
+	return r.Tenants || instance.ParseRetirement(retired).Active()
+}
+
+// releaseUnlessGranted frees the name of a tenant that has been deleted, or that the transaction deletes. If a token names the tenant, it
+// returns that token's name instead. It does nothing for any other instance.
+func (m *Manager) releaseUnlessGranted(tx kernel.Tx, name id.Object) (token string) {
+	if !isTaken(tx) {
+		return ""
+	}
+	if m.TokenNaming != nil {
+		token = m.TokenNaming(name)
+	}
+	if token == "" {
+		tx.SetReserved(keyspace.Retired, instance.Retirement{Until: m.Kernel.Now().UTC()}.Value())
+	}
+	return token
+}
+
+// Erase deletes an instance for a restore. Unlike Delete, it discards all of the instance's messages, frees its name as expiration does,
+// and does not fail if there is no such instance.
+func (m *Manager) Erase(ctx context.Context, name id.Object) error {
+	if err := m.at.erase(ctx, name, ""); err != nil {
+		return err
+	}
+	_, err := m.SettleMarks(ctx, name)
+	return err
+}
+
+// erase deletes an instance, and discards its messages to the selected objects.
+func (m *Manager) erase(ctx context.Context, name id.Object, among instance.Selector) error {
+	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		m.releaseUnlessGranted(tx, name)
+		tx.DiscardMessages(among.Has)
+		tx.DeleteInstance()
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return m.awaitReplica(ctx, name) // otherwise a failover could hand the instance to the next tenant
+}
