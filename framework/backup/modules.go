@@ -46,7 +46,10 @@ func (r *restore) restoreModules(ctx context.Context) error {
 func (r *restore) usedModules() (used map[storage.Use]bool, modules map[id.Object]bool) {
 	used, modules = map[storage.Use]bool{}, map[id.Object]bool{}
 	for _, item := range r.items {
-		for u := range r.exports[section{objectsFolder, item.ID}].Uses {
+		if r.target(item.ID).IsInstance() { // an object that becomes an instance leaves its code behind
+			continue
+		}
+		for u := range r.exportOf(item.ID).Uses {
 			used[u], modules[u.Module] = true, true
 		}
 	}
