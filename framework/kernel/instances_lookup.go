@@ -240,6 +240,14 @@ func (tx *transaction) viewScript(ctx context.Context, script id.Object, fn func
 	return err
 }
 
+// URL implements model.Object.
+func (tx *transaction) URL(ctx context.Context, name id.Object) (url string, err error) {
+	if find := tx.o.d.SiteURL; find != nil {
+		tx.block(func() { url, err = find(ctx, name) })
+	}
+	return url, err
+}
+
 // block calls wait without holding a slot.
 func (tx *transaction) block(wait func()) {
 	if tx.task == nil { // no script is running, so there is no slot to release

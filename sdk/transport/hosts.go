@@ -23,7 +23,7 @@ const maxHostNamesBytes = 16 << 20
 // names of its sites. A transport that obtains TLS certificates must obtain them only for these names. The list changes
 // whenever a script is saved. station is the handler that was passed to Serve.
 //
-// A name such as "*.example.com" stands for those names under it that HasTenant confirms.
+// A name such as "*.example.com" stands for the names that HasTenant confirms: those under it, and its tenants' own domains.
 func HostNames(ctx context.Context, station http.Handler) ([]string, error) {
 	res := Do(station, internalRequest(ctx, hostNamesAddr, "localhost"), maxHostNamesBytes)
 	if res.Status != http.StatusOK {
@@ -49,7 +49,7 @@ func WithHostNames(station http.Handler, list func(context.Context) ([]string, e
 	})
 }
 
-// HasTenant reports whether a lowercase host name under one of the wildcards in HostNames belongs to an existing instance.
+// HasTenant reports whether a lowercase host name that is not in HostNames belongs to an existing instance.
 func HasTenant(ctx context.Context, station http.Handler, name string) (bool, error) {
 	res := Do(station, internalRequest(ctx, tenantAddr, name), maxHostNamesBytes)
 	if res.Status != http.StatusOK && res.Status != http.StatusNotFound {

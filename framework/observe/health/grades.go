@@ -78,6 +78,7 @@ const (
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonMessages  ReasonKind = "messages"    // an object's messages cannot be delivered
 	ReasonLate      ReasonKind = "late"        // an object's due jobs or messages have been waiting for a long time
+	ReasonDomain    ReasonKind = "domain"      // a tenant's own domain has lost its TXT record
 	ReasonInstances ReasonKind = "instances"   // a script's instances cannot be updated, or are near their limit
 	ReasonJobsOff   ReasonKind = "jobs_off"    // a station was started with no_jobs
 	ReasonPaused    ReasonKind = "paused_jobs" // a restored or imported object's jobs have not been resumed

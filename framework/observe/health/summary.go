@@ -34,6 +34,7 @@ var phrases = []struct {
 	{ReasonJobs, "a job for %s has failed permanently", "jobs for %d objects have failed permanently"},
 	{ReasonMessages, "messages from %s are stuck", "messages from %d objects are stuck"},
 	{ReasonLate, "jobs or messages of %s are late", "jobs or messages of %d objects are late"},
+	{ReasonDomain, "the domain of %s has lost its record", "the domains of %d tenants have lost their records"},
 	{ReasonInstances, "the instances of %s need attention", "the instances of %d scripts need attention"},
 	{ReasonJobsOff, "jobs are off on %s", "jobs are off on %d stations"},
 	{ReasonPaused, "jobs for %s are paused", "jobs for %d objects are paused"},

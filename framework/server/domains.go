@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/dbbasic/station/framework/instances/domains"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+func (s *Server) createDomains() part {
+	o := domains.Options{
+		Sites: s.Sources.Sites, Claims: s.Instances, LookupTXT: domains.Resolver(s.config.DNS).LookupTXT, Domain: s.Domain, Log: s.log,
+	}
+	if s.config.Data != "" {
+		o.File = filepath.Join(s.config.Data, "domains.json")
+	}
+	s.Domains = domains.New(o)
+	return part{start: func(ctx context.Context) func() { return background(ctx, s.Domains.Run) }, health: s.checkDomains}
+}
+
+// siteURL implements kernel.Options.SiteURL.
+func (s *Server) siteURL(ctx context.Context, object id.Object) (string, error) {
+	status, err := s.Domains.Status(ctx, object)
+	return status.URL, err
+}
+
+// checkDomains reports the domains that have lost their record. That is only a warning, because any customer can cause it.
+func (s *Server) checkDomains(context.Context) (all []health.Reason) {
+	for host, tenant := range s.Domains.Lost() {
+		all = append(all, health.Reason{
+			Kind: health.ReasonDomain, Grade: health.Warning, Object: tenant, Host: host,
+			Problem: fmt.Sprintf("%s is no longer served, because its TXT record has stopped naming %s.", host, tenant),
+			Advice:  fmt.Sprintf("Ask the customer to restore the record that \"station status %s\" shows, or to remove the domain.", tenant),
+		})
+	}
+	return health.GroupInstances(all)
+}
