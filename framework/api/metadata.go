@@ -68,6 +68,7 @@ func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*a
 		Replicas:  convertAll(home.Replicas, toReplica),
 		Usage:     usage,
 		Instances: all,
+		Tenant:    x.tenantStatus(ctx, object),
 	}, err
 }
 

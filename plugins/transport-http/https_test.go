@@ -252,7 +252,7 @@ func TestRedirect(t *testing.T) {
 func TestInvalidHTTPSOptions(t *testing.T) {
 	for want, options := range map[string]map[string]string{
 		`acme_email option applies only to a block with https = "auto"`: {"https": "redirect", "acme_email": "a@example.com"},
-		`key_file option applies only to a block with https = "files"`:  {"https": "auto", "key_file": "/key.pem"},
+		"key_file options apply only with https":                        {"key_file": "/key.pem"},
 		"needs the certificate_file and key_file options":               {"https": "files", "key_file": "/key.pem"},
 		"must be an absolute path":                                      {"https": "files", "key_file": "key.pem"},
 		"Cannot load certificate_file":                                  {"https": "files", "key_file": "/", "certificate_file": "/"},

@@ -141,6 +141,17 @@ type ObjectStatus struct {
 	Usage map[string]Usage `json:"usage"`
 
 	Instances *InstancesStatus `json:"instances,omitzero"` // only for a script with instances
+	Tenant    *TenantStatus    `json:"tenant,omitzero"`    // only for a tenant
+}
+
+// TenantStatus describes a tenant's site.
+type TenantStatus struct {
+	URL           string   `json:"url,omitzero"`            // as objects.url returns it
+	Domain        string   `json:"domain,omitzero"`         // the domain that the tenant claims
+	DomainProblem string   `json:"domain_problem,omitzero"` // omitted if the domain is verified
+	RecordName    string   `json:"record_name,omitzero"`    // the TXT record that the domain needs
+	RecordValue   string   `json:"record_value,omitzero"`
+	Mounted       []string `json:"mounted"` // the ID prefixes of the tenant's mounted instances
 }
 
 // Usage reports how much of a limit an object uses, in bytes or files.

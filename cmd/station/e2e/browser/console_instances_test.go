@@ -10,6 +10,39 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
+// TestConsoleTenant shows a tenant's domain and mounted instances, and follows a failed call to its instance.
+func TestConsoleTenant(t *testing.T) {
+	t.Parallel()
+	s := launchSites(t, map[string]string{
+		"team": `object.instances = { max = 9, create = "setup", domain = "domain" }
+object.host, object.access, object.mounts = "*.teams.example", "public", { ["/rooms"] = "room" }
+function setup() state.set("domain", "www.teams.example") end`, // refused without a DNS query
+		"room": `object.instances = { max = 9 }
+function POST() state.set("topic", "lunch") end
+function GET() error("broken") end`,
+	})
+	for _, team := range []string{"ada", "bob"} {
+		s.Fetch(http.MethodPost, "/api/objects/team:"+team+"/create", http.NoBody, http.StatusCreated)
+		s.Fetch(http.MethodPost, "/objects/room:team."+team+".lobby", http.NoBody, http.StatusNoContent)
+	}
+	s.Fetch(http.MethodGet, "/objects/room:team.bob.lobby", nil, http.StatusInternalServerError)
+
+	o := newOperator(t, s.URL)
+	o.open("o/team:ada/state")
+	o.press("Tenant")
+	o.waitForText("www.teams.example is not served.")
+	o.waitForText(`_station.www.teams.example TXT "ada.teams.example"`)
+	o.waitForText("room:team.ada.lobby")
+	o.waitForNoText("room:team.bob.lobby")
+	o.checkAccessibility()
+
+	o.open("o/room/calls")
+	o.waitForText("room:team.bob.lobby")
+	o.checkAccessibility()
+	o.press("room:team.bob.lobby")
+	o.waitForText("lunch")
+}
+
 // TestConsoleInstances pages through a script's instances, searches them, and deletes one.
 func TestConsoleInstances(t *testing.T) {
 	t.Parallel()

@@ -33,8 +33,8 @@ type autoStation struct {
 	httpPort, tlsPort int
 }
 
-// startAuto starts Pebble and a station whose settings file begins with the given settings.
-func startAuto(t *testing.T, settings string) *autoStation {
+// startAuto starts Pebble and a station whose settings file begins with the given settings. The options are lines of the HTTPS block.
+func startAuto(t *testing.T, settings string, options ...string) *autoStation {
 	t.Helper()
 	s := &autoStation{pebble: startPebble(t), work: stationtest.WorkDirWith(t)}
 	settings += fmt.Sprintf(`
@@ -46,13 +46,14 @@ transport "http" {
   acme_email     = "admin@example.com"
   acme_directory = %q
   acme_ca_file   = %q
+  %s
 }
 transport "http" {
   listen = "127.0.0.1:0"
   serves = "objects"
   https  = "redirect"
 }
-`, s.pebble.directory, s.pebble.caFile)
+`, s.pebble.directory, s.pebble.caFile, strings.Join(options, "\n"))
 	if err := os.WriteFile(filepath.Join(s.work, "station.hcl"), []byte(settings), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -54,6 +54,9 @@ function Charts({ stats }) {
 // Request IDs are not unique, so failed calls use a call ID.
 const idOf = call => call.call_id || call.request_id;
 
+// ownerOf returns the ID of the object or instance that handled a call to a script.
+const ownerOf = (id, call) => (call.instance ? `${id}:${call.instance}` : id);
+
 const callerOf = call => call.caller_object_id || call.token_name || call.caller;
 
 function Call({ id, call }) {
@@ -63,6 +66,7 @@ function Call({ id, call }) {
       <td><time datetime=${call.started_at} title=${new Date(call.started_at).toLocaleString()}>${clock(call.started_at)}</time></td>
       <th scope="row">
         <button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}><b>${call.method}</b> ${call.path}</button>
+        ${call.instance && html`<a class="instance" href=${pageOf.object(ownerOf(id, call), 'state')}>${ownerOf(id, call)}</a>`}
       </th>
       <td><span class=${toneOf(call.status)}>${call.status}</span></td>
       <td class="num wide">${duration(call.duration_ms)}</td>
@@ -108,7 +112,7 @@ function Details({ id, call }) {
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
     ${replay_error && html`<p class="quiet">Cannot replay this call: ${replay_error}</p>`}
     <${RecordedRequest} call=${details.call} />
-    <${RecentChanges} id=${id} title="State changes" filter=${{ request_id: call.request_id }} />
+    <${RecentChanges} id=${ownerOf(id, call)} title="State changes" filter=${{ request_id: call.request_id }} />
     <h2>Log</h2>
     ${log.length > 0 && html`<ul class="entries">${log.map(entry)}</ul>`}
     ${!log.length && html`<p class="quiet">This call has no log entries.</p>`}

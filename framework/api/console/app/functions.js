@@ -72,7 +72,7 @@ export default [
 ["objects.delete","(id)","Deletes an instance after this call commits, and reports whether the instance exists."],
 ["objects.list","(prefix?, after?)","Lists the station's object IDs that start with `prefix`, in order. A prefix with a colon lists a page of instances."],
 ["objects.exists","(id)","Reports whether the station has an object with this ID."],
-["objects.url","(id?)","Returns the address of an object's site, such as \"https://shop.example.com\", or nil. For a tenant, this is its own domain if that works."],
+["objects.url","(id?)","Returns the URL of an object's site, or nil. For a tenant, this is its own domain if that works."],
 ["crypto.sha256","(s)","Returns the SHA-256 hash of a string, in hex."],
 ["crypto.hmac","(options)","Returns the HMAC of a message. `hash` defaults to \"sha256\" and `as` to \"hex\"."],
 ["crypto.hmac_sha256","(key, message)","Returns the HMAC-SHA-256 of a message, in hex."],

@@ -35,7 +35,8 @@ function describe({ count: n, max, updating, visited, failed }) {
   return `${number(n)} of at most ${count(max, 'instance')}${update}`;
 }
 
-function Rows({ id, name, round }) {
+// Rows lists the instances of a script whose names start with name.
+export function Rows({ id, name, round, empty }) {
   const [cursors, setCursors] = useState([]);
   const cursor = cursors.at(-1);
   const read = () => apiFetch('/api/objects?' + query({ prefix: `${id}:${name}`, sizes: true, limit: pageSize, cursor }));
@@ -43,7 +44,7 @@ function Rows({ id, name, round }) {
   if (error) return html`<${Failure} error=${error} reload=${reload} />`;
   if (!page) return html`<${Loading} />`;
   if (!page.count && !cursor && !page.next_cursor)
-    return html`<${Empty} title=${name ? 'No instance has such a name' : 'This script has no instances yet'} />`;
+    return empty || html`<${Empty} title=${name ? 'No instance has such a name' : 'This script has no instances yet'} />`;
   return html`
     <table class="list">
       <thead><tr><th>Instance</th><th class="num">Size</th></tr></thead>

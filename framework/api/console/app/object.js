@@ -15,6 +15,7 @@ import { can, canChange, inScope, isLocal } from './session.js';
 const tabs = {
   code: ['Code', lazy(() => import('./code.js'), 'Code')],
   instances: ['Instances', lazy(() => import('./instances.js'), 'Instances')],
+  tenant: ['Tenant', lazy(() => import('./tenant.js'), 'Tenant')],
   calls: ['Calls', lazy(() => import('./calls.js'), 'Calls')],
   state: ['State', lazy(() => import('./state.js'), 'State')],
   history: ['History', lazy(() => import('./history.js'), 'History')],
@@ -25,11 +26,11 @@ const tabs = {
 };
 const Try = lazy(() => import('./panel.js'), 'Try');
 const allTabs = can('deploy')
-  ? Object.keys(tabs)
+  ? Object.keys(tabs).filter(name => name !== 'tenant')
   : ['state', 'instances', 'history', 'files', 'jobs', 'log', 'calls', 'code', 'versions'];
 const objectTabs = allTabs.filter(name => name !== 'instances');
 const scriptTabs = allTabs.filter(name => name !== 'history' && name !== 'jobs'); // for a script with instances
-const instanceTabs = ['state', 'history', 'files', 'log', 'jobs'];
+const instanceTabs = meta => ['state', ...(meta.host || meta.mounts ? ['tenant'] : []), 'history', 'files', 'log', 'jobs'];
 const moduleTabs = ['code', 'log', 'versions']; // modules have no data or calls
 
 // On a phone, the try panel replaces the tab's content.
@@ -64,7 +65,7 @@ export function ObjectPage({ id, tab, rest }) {
 
   const path = meta?.source_path || params.value.get('path') || drafts.value[id]?.path || usualPath(id);
   const isModule = path.startsWith('lib/');
-  const names = isNew ? ['code'] : isModule ? moduleTabs : script ? instanceTabs : meta.instances ? scriptTabs : objectTabs;
+  const names = isNew ? ['code'] : isModule ? moduleTabs : script ? instanceTabs(meta) : meta.instances ? scriptTabs : objectTabs;
   const at = names.includes(tab) ? tab : names[0];
   const [, Part] = tabs[at];
   const migration = problemsByID.value.get(id)?.find(r => r.kind === 'migration');
