@@ -132,6 +132,7 @@ func (x callHandler) toCall(c *recorder.EndedCall) apitypes.Call {
 		BodySize:      c.Sent.Size,
 		Form:          valuesByName(c.Sent.Form),
 		Body:          c.Sent.Body,
+		Passed:        c.Sent.Passed,
 		Uploads: convertAll(c.Sent.Uploads, func(u *model.Uploaded) apitypes.Upload {
 			return apitypes.Upload{Field: u.Field, Name: u.Name, Type: u.Type, Size: u.Size}
 		}),

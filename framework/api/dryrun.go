@@ -116,11 +116,15 @@ func (x invoker) describedCall(ctx context.Context, object id.Object, w *apitype
 	if err != nil {
 		return invoker{}, model.Call{}, err
 	}
+	if w.Passed != nil && !bytes.HasPrefix(w.Passed, []byte("{")) {
+		return invoker{}, model.Call{}, errs.New(errs.Invalid, "bad_body", `The field "passed" must be a JSON object.`)
+	}
 	caller := x.Caller
 	if w.Visitor {
 		caller = id.Caller{}
 	}
 	inner := x.simulatedExchange(object, r, caller)
+	inner.Guard.Passed = w.Passed
 	return inner, inner.newCall(object, query), nil
 }
 
@@ -317,7 +321,7 @@ func (x invoker) renderResponse(
 	}
 	a, _ := inner.w.(*responseBuffer)
 	response := apitypes.ObjectResponse{Status: a.status, Headers: map[string]string{}, BodyTruncated: a.cut}
-	if err == nil {
+	if err == nil && !r.Passed {
 		response.Topics = r.Topics
 	}
 	for name, values := range a.header {

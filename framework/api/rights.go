@@ -68,10 +68,13 @@ func (x *exchange) allow(need right, object id.Object) error {
 			`This request needs a token. Send it in the header "Authorization: Bearer %s…", or log in to the console.`, token.Prefix)
 	case need == call:
 		err := x.admit(object)
-		if err != nil && x.isLocal() && x.Sender != sameOrigin {
-			return x.crossSiteError()
+		if err == nil || !x.isLocal() || x.Sender == sameOrigin {
+			return err
 		}
-		return err
+		if object.IsInstance() && x.Sender == crossSite {
+			return errs.New(errs.Forbidden, "cross_origin", "Cross-site requests can only call public instances, and only through a site.")
+		}
+		return x.crossSiteError()
 	case x.Caller.Has(id.RoleOperator), x.Proxy == "" && need == show && x.Sender == crossSiteLink:
 		return nil
 	case x.Proxy == "":

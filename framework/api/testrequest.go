@@ -27,7 +27,7 @@ var (
 // ServeTest implements scripttest.ServeFunc. It uses the same handler as for real requests, but with components that can access only the
 // test's own station. Visitor requests go through the public listener, and operator requests go through the operator listener.
 func ServeTest(site *scripttest.Site, r *http.Request, visitor bool) model.TestResponse {
-	scripts := sources.Isolated(site.Object, site.VM)
+	scripts := sources.Isolated(site.Scripts)
 	c := newComponents(Parts{
 		Kernel:    site.Dispatcher,
 		Sources:   scripts,

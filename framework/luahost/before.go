@@ -1,7 +1,10 @@
 package luahost
 
 import (
+	"context"
 	"fmt"
+	"net/url"
+	"path"
 	"regexp"
 	"slices"
 
@@ -10,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // maxBefore limits the number of functions in `object.before`, and the number of lists that hold them.
@@ -52,6 +56,37 @@ func (vm *VM) collectBefore() error {
 		return nil
 	}
 	return compile.Error(vm.program.file, vm.program.lastLine(setsBefore), why)
+}
+
+// HasBefore reports whether the script sets `object.before`.
+func (vm *VM) HasBefore() bool { return len(vm.runtime.Before) > 0 }
+
+// runGuard runs `object.before` ahead of a mounted instance. See model.Call.Guard.
+func (vm *VM) runGuard(ctx context.Context, o model.Object, r *model.Request) (result model.Result, err error) {
+	vm.enter(ctx, o, r)
+	defer vm.leave()
+	mount, escaped := path.Split(r.Call.Route)
+	name, _ := url.PathUnescape(escaped) // instance.ResolveMount has checked it
+	params := []model.Field{{Name: "name", Value: name}}
+	payload, err := engine.Run(vm.VM, func(L *lua.LState) (*lua.LTable, error) { return vm.runtime.Payload(L, params) })
+	if err != nil {
+		return result, vm.runtime.BlameRequest(err)
+	}
+	vm.runtime.Pattern = mount + "{name}/" // without a method, so that HEAD cannot evade a rule for GET
+	results, err := vm.invoke(vm.runtime.Before, nil, payload)
+	if err != nil {
+		return result, vm.runtime.BlameRequest(err)
+	}
+	if results == noResults {
+		result, err = engine.Run(vm.VM, vm.runtime.Pass)
+		result.Header = jsonHeader // a replay shows the fields
+		return vm.finishResponse(result, err)
+	}
+	result, err = vm.buildResponse(results[0], results[1], results[2])
+	if result.Topics != nil {
+		err = responseError("object.before cannot return a subscription for a mount. Subscribe in the mounted script.")
+	}
+	return vm.finishResponse(result, err)
 }
 
 // formerBefore is a function that was in `object.before`, and the position of the last assignment that could have replaced it.

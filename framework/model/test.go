@@ -52,5 +52,6 @@ type TestResponse struct {
 	Status int
 	Header http.Header
 	Body   []byte
-	Opened *Call // the call that accepted a WebSocket, or nil; its Listener is subscribed, and Body is the start value
+	Opened *Call            // the call that accepted a WebSocket, or nil; its Listener is subscribed, and Body is the start value
+	Guard  *events.Listener // the WebSocket ends when this listener is no longer present; nil if no guard ran
 }

@@ -28,6 +28,7 @@ func redactCall(names redact.Names, table *routes.Table, c *recorder.EndedCall) 
 	}
 	sent.Form = names.Fields(sent.Form)
 	sent.Body = string(names.JSON([]byte(strings.TrimPrefix(sent.Body, "\ufeff"))))
+	sent.Passed = names.JSON(sent.Passed)
 	sent.Header = names.Fields(sent.Header)
 	for i, f := range sent.Header {
 		if slices.Contains(urlHeaders, f.Name) && !names.Has(f.Name) {

@@ -103,7 +103,7 @@ func (r *Runner) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, err
 func (r *Runner) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Script) error {
 	c := &t.Call
 	switch {
-	case !c.Visitor:
+	case !c.Visitor, c.Guard:
 		return nil
 	case t.Draft != nil:
 		return r.m.Access.admitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)

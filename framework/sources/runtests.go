@@ -97,16 +97,18 @@ func (r *Runner) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 	return all
 }
 
-// Isolated returns a minimal Manager for serving a test's HTTP request. The Manager knows only the declarations of one loaded script, and
+// Isolated returns a minimal Manager for serving a test's HTTP request. The Manager knows only the declarations of loaded scripts, and
 // supports only the access checks and error pages that the API needs.
-func Isolated(object id.Object, vm *luahost.VM) *Manager {
+func Isolated(scripts map[id.Object]*luahost.VM) *Manager {
 	o := New(Options{Log: slog.New(slog.DiscardHandler)})
-	s := Served{Source: model.Source{Object: object.Script(), Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
-	s.Script.declared.Store(o.Access.declarations(vm))
-	policy, err := vm.Instances()
-	s.Script.mayHaveInstances = true
-	s.Script.instances.Store(&instancesResult{policy, err})
-	o.put(s)
+	for script, vm := range scripts {
+		s := Served{Source: model.Source{Object: script, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
+		s.Script.declared.Store(o.Access.declarations(vm))
+		policy, err := vm.Instances()
+		s.Script.mayHaveInstances, s.Script.mayHaveMounts = true, true
+		s.Script.instances.Store(&instancesResult{policy, err})
+		o.put(s)
+	}
 	return o
 }
 

@@ -41,7 +41,8 @@ type FailedCall struct {
 	BodyType      string              `json:"body_type,omitzero"` // media type
 	BodySize      int                 `json:"body_size,omitzero"`
 	Form          map[string][]string `json:"form,omitzero"`
-	Body          string              `json:"body,omitzero"` // included only if the body is JSON
+	Body          string              `json:"body,omitzero"`   // included only if the body is JSON
+	Passed        Value               `json:"passed,omitzero"` // the fields that a site's guard stored in `call`
 	Uploads       []Upload            `json:"uploads"`
 }
 
@@ -62,6 +63,7 @@ type ObjectRequest struct {
 	Body       Value             `json:"body,omitzero"`        // a string is sent as text, any other value as JSON
 	BodyBase64 []byte            `json:"body_base64,omitzero"` // an alternative to Body
 	Visitor    bool              `json:"visitor,omitzero"`     // call as a visitor, not as an operator
+	Passed     Value             `json:"passed,omitzero"`      // an object with fields for `call`, as if from a site's guard
 }
 
 // ObjectResponse describes an object's HTTP response. Either Body or BodyBase64 is set.

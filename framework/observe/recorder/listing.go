@@ -38,6 +38,7 @@ type Sent struct {
 	Size    int              // body size in bytes
 	Form    []model.Field    // form fields
 	Body    string           // set only for a JSON body
+	Passed  []byte           // see model.Call
 	Uploads []model.Uploaded // metadata only; the content is not kept
 	Lost    string           // why the call cannot be replayed; empty if it can
 	Warning string           // how a replay could cause an effect to happen twice; empty if a replay is safe

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"regexp"
@@ -87,6 +88,7 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	if err == nil {
 		var vm *luahost.VM
 		if vm, err = f.loader(c)(); err == nil {
+			problems = f.checkReachable(c, vm)
 			vm.Close()
 		}
 	}
@@ -114,6 +116,30 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	return problems
 }
 
+// checkReachable warns if a script's instances are public, but are neither sites nor mounted by one.
+func (f *folder) checkReachable(c scriptdir.Script, vm *luahost.VM) []Problem {
+	policy, _ := vm.Instances() // the loader has checked the declarations
+	access, _ := vm.Access()
+	if policy == nil || policy.Tenants || !access.Some() || slices.Contains(f.mounted(), c.Object) {
+		return nil
+	}
+	return []Problem{{Path: filepath.Join(f.path, c.Path), Warning: true, Message: fmt.Sprintf(
+		"the instances are public, but visitors reach them only through a site; add `object.mounts = { [\"/%s\"] = %[1]q }` to one",
+		c.Object)}}
+}
+
+// mountedBy returns the IDs in the scripts' `object.mounts`.
+func (f *folder) mountedBy(scripts []scriptdir.Script) (mounted []id.Object) {
+	for _, c := range scripts {
+		if vm, err := f.loader(c)(); err == nil { // check reports the error
+			mounts, _ := vm.Mounts() // the loader has checked them
+			mounted = slices.AppendSeq(mounted, maps.Values(mounts))
+			vm.Close()
+		}
+	}
+	return mounted
+}
+
 // isUnused reports whether c is a module that compiles, and that neither a script nor a module's test file requires.
 func (f *folder) isUnused(c scriptdir.Script) bool {
 	return f.modules[c.Module].Program != nil && luahost.CheckText(c.Path, c.Text) == nil && !f.required()[c.Module]
@@ -133,6 +159,7 @@ type folder struct {
 	path     string
 	modules  luahost.Modules
 	required func() map[string]bool // see requiredBy
+	mounted  func() []id.Object     // see mountedBy
 	settings luahost.Settings
 	limits   luahost.Limits
 }
@@ -148,6 +175,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
 	}
 	f.required = sync.OnceValue(func() map[string]bool { return f.requiredBy(slices.Concat(found.Scripts, found.Others)) })
+	f.mounted = sync.OnceValue(func() []id.Object { return f.mountedBy(slices.Concat(found.Scripts, found.Others)) })
 	return found, f, nil
 }
 

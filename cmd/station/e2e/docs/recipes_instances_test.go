@@ -34,7 +34,7 @@ func checkCheckout(t *testing.T, s *stationtest.Station) {
 	defer provider.Close()
 	saveRecipe(t, s, "purchase", "https://payments.example.com", provider.URL)
 	c := stationtest.LoopbackClient()
-	purchase := func(i int) string { return fmt.Sprint(s.PublicURL, "/objects/purchase:", i) }
+	purchase := func(i int) string { return fmt.Sprint(stationtest.SiteURL("tickets", s.PublicURL), "/purchases/", i) }
 	for i := range buyers {
 		stationtest.Send(t, c, "PUT", fmt.Sprint(s.URL, "/objects/concert:", i), "seats=5&price=2500", nil)
 		for range 2 { // as after a double click

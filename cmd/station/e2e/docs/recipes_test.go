@@ -71,7 +71,7 @@ func checkOperatorRoutes(t *testing.T, s *stationtest.Station) {
 		{"contact", "GET", "/messages"}, {"contact", "POST", "/messages"},
 		{"github", "GET", "/"}, {"feedback", "GET", "/"}, {"orders", "GET", "/"},
 		{"monitor", "GET", "/"}, {"monitor", "POST", "/"}, {"news", "POST", "/"},
-		{"queue", "POST", "/"}, {"album", "POST", "/"}, {"jazz.concert", "PUT", "/"},
+		{"queue", "POST", "/"}, {"album", "POST", "/"}, {"tickets", "PUT", "/concerts/jazz"},
 	} {
 		url := stationtest.SiteURL(route.object, s.PublicURL) + route.path
 		r := stationtest.Send(t, stationtest.LoopbackClient(), route.method, url, "", nil)

@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -52,7 +53,7 @@ function left(_, call)
 end`
 
 func TestWebSockets(t *testing.T) {
-	s := stationtest.StartWithScripts(t, "room", socketRoom)
+	s := stationtest.StartWithScripts(t, "room", socketRoom, "chat", `object.mounts = { ["/rooms"] = "room" }`)
 	room := func(name string) string { return stationtest.SiteURL(name+".room", s.URL) }
 	join := func(t *testing.T, in, name string) stationtest.Socket {
 		return stationtest.Connect(t, room(in)+"?name="+name).Want("opened")
@@ -71,7 +72,7 @@ func TestWebSockets(t *testing.T) {
 		bob.Want(`{"left":"ada"}`)
 	})
 	t.Run("a route at the shared address", func(t *testing.T) {
-		ada := stationtest.Connect(t, s.URL+"/objects/room:shared/live?name=ada", "Cookie", "a=b", "Origin", "https://friend.example")
+		ada := stationtest.Connect(t, s.URL+"/objects/room:shared/live?name=ada", "Cookie", "a=b")
 		ada.Want(`"cookie":"none"`).Send(`{"me": 1}`).Want(`"ada `).Send(`{"table": 1}`).Want(`{"why":"no"}`)
 	})
 	t.Run("errors keep the socket open", func(t *testing.T) {
@@ -139,7 +140,8 @@ func TestWebSockets(t *testing.T) {
 		}
 	})
 	t.Run("origins", func(t *testing.T) {
-		site, client := room("origins"), stationtest.LoopbackClient()
+		own := stationtest.SiteURL("chat", s.URL)
+		site, client := own+"/rooms/origins", stationtest.LoopbackClient()
 		for _, origin := range []string{"https://evil.example", "null", room("other")} {
 			header := map[string]string{"Upgrade": "websocket", "Origin": origin}
 			if r := stationtest.Send(t, client, "GET", site, "", header); r.Status != http.StatusForbidden {
@@ -152,7 +154,7 @@ func TestWebSockets(t *testing.T) {
 		}
 		friend := stationtest.Connect(t, site+"?name=f", "Origin", "https://friend.example", "Cookie", "a=secret")
 		friend.Send(`{"me": 1}`).Want(`{"cookie":"none","opened":1}`, "none 0")
-		stationtest.Connect(t, site+"?name=o", "Origin", site, "Cookie", "a=secret").Send(`{"me": 1}`).Want("secret", "secret 1")
+		stationtest.Connect(t, site+"?name=o", "Origin", own, "Cookie", "a=secret").Send(`{"me": 1}`).Want("secret", "secret 1")
 		r := stationtest.Send(t, client, "GET", site, "", map[string]string{"Upgrade": "websocket"})
 		if r.Status != http.StatusUpgradeRequired || r.Header.Get("Station-Listener") != "" {
 			t.Errorf("an incomplete handshake: got %s, %v", r, r.Header)
@@ -231,5 +233,24 @@ func TestSocketOutlivesEviction(t *testing.T) {
 		s.Fetch("PUT", fmt.Sprintf("/objects/room:%d", i), nil, http.StatusNoContent)
 	}
 	ada.Send(`{"me": 1}`).Want("ada 1") // the script's locals are gone, but the listener's data is not
+	s.Shutdown()
+}
+
+func TestGuardedSocket(t *testing.T) {
+	s := stationtest.StartWithScripts(t, "office", stationtest.GuardingSite, "desk", stationtest.GuardedInstance)
+	socket := stationtest.CheckGuard(t, s.URL, "a")
+	const withoutTopics = `{"code": "object.mounts = { ['/desks'] = 'desk' } function object.before(_, call) call.member = 'guest' end"}`
+	s.Fetch("PUT", "/api/objects/office/source", strings.NewReader(withoutTopics), http.StatusOK)
+	socket.Want("closed 1012")
+
+	stream, err := stationtest.LoopbackClient().Get(stationtest.SiteURL("office", s.URL) + "/desks/a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Body.Close() //nolint:errcheck // read-only
+	s.Fetch("DELETE", "/api/objects/office", nil, http.StatusOK)
+	if all, err := io.ReadAll(stream.Body); err != nil || !strings.Contains(string(all), "hello guest") {
+		t.Errorf("the event stream of a deleted site: got %q, %v; want its start and its end", all, err)
+	}
 	s.Shutdown()
 }

@@ -98,6 +98,7 @@ func showCall(r *cli.Rows, call *apitypes.Call) {
 	add("call id", failed.CallID)
 	add("warning", failed.ReplayWarning)
 	addAll("header ", failed.Headers)
+	add("passed", string(failed.Passed))
 	add("body type", failed.BodyType)
 	add("body size", nonZero(failed.BodySize))
 	addAll("field ", failed.Form)

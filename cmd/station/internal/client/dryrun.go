@@ -20,7 +20,7 @@ import (
 // tryObject performs a dry run and prints what the call would have changed.
 func tryObject(c *call) error {
 	if job := c.text("job"); job != "" {
-		if len(c.args) > 1 || c.is("visitor") || c.Flags().Changed("data") {
+		if len(c.args) > 1 || c.is("visitor") || c.Flags().Changed("data") || c.Flags().Changed("passed") {
 			return cli.Usage("--job cannot be combined with request arguments; a job runs with the data that it was scheduled with")
 		}
 		return c.try(&apitypes.DryRunRequest{Job: job})
@@ -30,6 +30,9 @@ func tryObject(c *call) error {
 		return err
 	}
 	sent := apitypes.ObjectRequest{Method: r.method, Path: r.path, Visitor: c.is("visitor")}
+	if passed := c.text("passed"); passed != "" && json.Unmarshal([]byte(passed), &sent.Passed) != nil {
+		return cli.Usage(`--passed must be a JSON object, such as '{"member": "ada"}'`)
+	}
 	switch {
 	case r.json != nil:
 		sent.Body, err = json.Marshal(r.json)

@@ -93,6 +93,7 @@ function RecordedRequest({ call }) {
     ${body && html`<${JsonText} text=${body} />`}
     <${Values} title="Form" values=${call.form} />
     ${uploads.map(u => html`<p>File ${u.name}, ${bytes(u.size)}</p>`)}
+    ${call.passed && html`<h2>Passed by the site</h2><${JsonText} text=${JSON.stringify(call.passed)} />`}
     <${Values} title="Headers" values=${call.headers} />`;
 }
 

@@ -173,7 +173,8 @@ func (c *checker) checkField(e *ast.AttrGetExpr) {
 		return
 	}
 	call := c.api.Types[stub.Call]
-	if c.handlerParams[c.variableOf(e.Object)] == "call" && call.Field(name) == nil {
+	mayBeMounted := c.keys["instances"] && !c.keys["mounts"] // a site's guard can pass any field
+	if c.handlerParams[c.variableOf(e.Object)] == "call" && call.Field(name) == nil && !mayBeMounted {
 		c.warn(e.Line(), "%s has no field '%s': %s", nameOf(e.Object), name, compile.Alternatives(name, call.Names()))
 	}
 	if module, ok := c.fileArgument(c.valueOf(e.Object), "require"); ok && !c.probed[e] {

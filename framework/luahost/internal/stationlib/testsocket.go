@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/transport"
 )
@@ -20,7 +21,8 @@ const maxTestSockets = 100 // sockets that one test opens
 // testSocket is a WebSocket that a test has opened.
 type testSocket struct {
 	opened *model.Call
-	left   bool // the close function has been called
+	guard  *events.Listener // see model.TestResponse
+	left   bool             // the close function has been called
 }
 
 // testConnect implements test.connect(path, options). It returns a socket, or nil and the response that refused it.
@@ -60,6 +62,10 @@ func (t *testSocket) send(L *lua.LState) int {
 	message := of(L).encode(L, L.Get(2), transport.MaxMessage, luavalue.ForOthers, "socket:send", "message")
 	if message == nil {
 		L.RaiseError("socket:send: the message exceeds the size limit of %s", textutil.Size(transport.MaxMessage))
+	}
+	if t.guard != nil { // the test function may have revoked the access
+		commitTest(L)
+		runCloseFunctions(L)
 	}
 	result, err := t.call(L, model.SocketMethod, message)
 	runCloseFunctions(L)
@@ -119,6 +125,9 @@ func (t *testSocket) call(L *lua.LState, method string, message []byte) (model.R
 func runCloseFunctions(L *lua.LState) {
 	for _, t := range of(L).test.sockets {
 		l := t.opened.Listener
+		if t.guard != nil && !t.guard.Present() {
+			l.Close()
+		}
 		if t.left || l.Present() {
 			continue
 		}

@@ -1,0 +1,31 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestGuardAcrossHomes checks that a guarded socket never outlives the site's home, which alone would see a logout.
+func TestGuardAcrossHomes(t *testing.T) {
+	c := stationtest.NewCluster(t, 3)
+	first, second, third := c.Members[0], c.Members[1], c.Members[2]
+	c.SaveSource(t, first, "desk", stationtest.GuardedInstance)
+	c.SaveSource(t, first, "office", stationtest.GuardingSite)
+	c.Move(t, "desk", first)
+	c.Move(t, "office", second)
+	var sockets []stationtest.Socket
+	for i, name := range []string{"a", "b", "c"} {
+		sockets = append(sockets, stationtest.CheckGuard(t, c.Members[i].URL, name))
+	}
+	c.Move(t, "office", third)
+	for _, socket := range sockets {
+		socket.Want("closed 1012")
+	}
+	socket := stationtest.CheckGuard(t, first.URL, "d")
+	third.Kill()
+	socket.Want("closed 1012")
+	stationtest.CheckGuard(t, first.URL, "e")
+}
