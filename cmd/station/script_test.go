@@ -101,7 +101,7 @@ var slowScripts = strings.Fields(`
 	deploy_hotfixes deploy_migration deploy_owners deploy_owners_moved deploy_owners_pruned deploy_static deploy_static_pruned deploy_story
 	docs embed failedjobs follow history_limits init instances_changes instances_full instances_restore
 	instances_guard instances_repair instances_reuse instances_undo_migration jobs limits live loglimit logs loss loss_records loss_writes
-	mail memory messages messages_pruned messages_restored modules modules_save moved night options queries remote remote_logout
+	mail memory messages messages_pruned messages_restored modules modules_save mount_guard moved night options queries remote remote_logout
 	replay_once requests restore_reverse restore_reverse_created restored rollback rollback_restored rollback_static saves stored
 	stored_code swap tests tokens twins undo undo_conflicts undo_migrations upkeep user_registry versions watch
 	golden_tenants instances_deletion tenants_names tenants_restore
