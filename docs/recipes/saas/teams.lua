@@ -6,7 +6,10 @@ local validate = require "station.validate"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
-local TEAM = { team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." } }
+local TEAM = {
+  team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." },
+  name = { type = "email", label = "Your email address" },
+}
 
 local relay = require "station.login.relay"
 relay("team", "*.teams.example.com") -- passes single sign-on callbacks on to the teams
@@ -37,7 +40,7 @@ function POST(request, call)
   local result, status = objects.create("team:" .. team, { name = request.name, password = request.password })
   if status == 201 then
     return nil, 303, { Location = address_of(team, call) }
-  elseif status == 409 and objects.exists("team:" .. team) then
+  elseif result.code == "object_exists" or result.code == "name_retired" then -- a deleted team keeps its name
     fields.error = "That team name is taken."
   else
     fields.error = status == 422 and result.error or "We can't create your team right now. Please try again later."
@@ -47,10 +50,13 @@ end
 
 function test_each_name_is_given_out_once()
   local function sign_up(password)
-    return test.request("POST /", { form = { team = "Acme", name = "Ada", password = password }, visitor = true })
+    return test.request("POST /", { form = { team = "Acme", name = "ada@example.com", password = password }, visitor = true })
   end
   assert(sign_up("short").status == 422)
   assert(not objects.exists("team:acme"))
   assert(sign_up("correct horse").status == 303)
   assert(sign_up("another horse").status == 409)
+  objects.delete("team:acme")
+  test.advance(0)
+  assert(sign_up("another horse").body:find("That team name is taken."))
 end

@@ -66,7 +66,7 @@ func TestTenantsLogInThroughProvider(t *testing.T) {
 	s := stationtest.LaunchRecipes(t)
 	c := stationtest.LoopbackClient()
 	for _, team := range []string{"acme", "globex"} {
-		stationtest.Send(t, c, "POST", stationtest.SiteURL("teams", s.URL), "name=ada&password=correct+horse&team="+team, nil)
+		stationtest.Send(t, c, "POST", stationtest.SiteURL("teams", s.URL), "name=ada@x.org&password=correct+horse&team="+team, nil)
 	}
 	// The browser reaches the station at port 80, because the callback URL must be known before the station starts. The provider's pages
 	// try to load a font.
@@ -76,12 +76,12 @@ func TestTenantsLogInThroughProvider(t *testing.T) {
 	// At acme, Ada connects the provider to her account.
 	v.open("http://acme.team.localhost/login")
 	v.checkAccessibility()
-	v.fill("Name", "ada")
+	v.fill("Email address", "ada@x.org")
 	v.fill("Password", "correct horse")
 	v.press("Log in")
-	v.waitForText("Notes of acme")
+	v.waitForText("Team acme")
 	v.press("Your account")
-	v.waitForText("Hello ada!")
+	v.waitForText("Hello ada@x.org!")
 	v.press("Connect your SSO account")
 	v.waitForText("Sign-in")
 	do(t, v.ctx, chromedp.SendKeys(chromedp.CSS("[name=login]"), "lovelace"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "any\r"))
@@ -101,14 +101,14 @@ func TestTenantsLogInThroughProvider(t *testing.T) {
 	v.open("http://globex.team.localhost" + link[1])
 	v.checkAccessibility()
 	v.press("Log in with SSO")
-	v.waitForText("Notes of globex")
+	v.waitForText("Team globex")
 
-	for team, name := range map[string]string{"acme": "ada", "globex": "countess"} {
+	for team, name := range map[string]string{"acme": "ada@x.org", "globex": "countess"} {
 		v.open("http://" + team + ".team.localhost/")
 		v.press("Log out " + name)
 		v.waitForText("Log in with SSO")
 		v.press("Log in with SSO")
-		v.waitForText("Notes of " + team)
+		v.waitForText("Team " + team)
 		v.waitForText("Log out " + name)
 	}
 	s.Shutdown()

@@ -62,17 +62,19 @@ func checkTeams(t *testing.T, s *stationtest.Station) {
 	c := stationtest.LoopbackClient()
 	site := func(team string) string { return stationtest.SiteURL(team+".team", s.PublicURL) }
 	for _, team := range []string{"red", "blue"} {
-		form := "name=ada&team=" + team + "&password=horse+is+" + team
+		form := "name=ada@x.org&team=" + team + "&password=horse+is+" + team
 		r := stationtest.Send(t, c, "POST", stationtest.SiteURL("teams", s.PublicURL), form, nil)
 		if r.Status != http.StatusSeeOther || r.Header.Get("Location") != site(team) {
 			t.Fatalf("signing up: got %s to %q, want 303 to %s", r, r.Header.Get("Location"), site(team))
 		}
 	}
-	if r := stationtest.Send(t, c, "POST", site("blue")+"/login", "name=ada&password=horse+is+red", nil); r.Status == http.StatusSeeOther {
+	r := stationtest.Send(t, c, "POST", site("blue")+"/login", "name=ada@x.org&password=horse+is+red", nil)
+	if r.Status == http.StatusSeeOther {
 		t.Error("the password for red was accepted by blue")
 	}
 	var cookies []string
-	for _, line := range stationtest.Send(t, c, "POST", site("red")+"/login", "name=ada&password=horse+is+red", nil).Header["Set-Cookie"] {
+	r = stationtest.Send(t, c, "POST", site("red")+"/login", "name=ada@x.org&password=horse+is+red", nil)
+	for _, line := range r.Header["Set-Cookie"] {
 		cookie, _, _ := strings.Cut(line, ";")
 		cookies = append(cookies, cookie)
 	}

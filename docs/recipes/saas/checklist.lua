@@ -1,0 +1,33 @@
+-- scripts/checklist.lua
+object.instances = { max = 50 } -- for each team
+object.access = "public" -- the team's object.before admits only members, and sets call.member
+
+local validate = require "station.validate"
+local page = embed "page.html"
+local max_tasks = 50
+
+function GET(_, call)
+  return html.render(page, { name = call.instance:match("[^.]+$") }), 200, "text/html"
+end
+
+route("GET /live", function()
+  return events.subscribe("tasks", state.get("tasks", json.array()), { message = "change" })
+end)
+
+-- Receives { add = TEXT }, { id = ID, done = BOOLEAN } or { clear = true }, and sends the new list to every open page.
+function change(message, call)
+  local tasks = json.array()
+  for _, task in ipairs(state.get("tasks", {})) do
+    if task.id == message.id then task.done_by = message.done and call.member or nil end
+    if not (message.clear and task.done_by) then table.insert(tasks, task) end
+  end
+  if message.add then
+    local input, _, problem = validate(message, { add = { label = "The task" } })
+    if not input then fail(422, "bad_task", problem) end
+    if #tasks >= max_tasks then fail(409, "list_full", "This checklist is full. Please clear the finished tasks.") end
+    table.insert(tasks, { id = state.incr("last_id"), text = input.add })
+  end
+  state.set("tasks", tasks)
+  events.publish("tasks", tasks)
+  if #tasks == 0 then objects.delete(call.object) end -- makes room for another checklist
+end
