@@ -34,7 +34,7 @@ func checkCheckout(t *testing.T, s *stationtest.Station) {
 	defer provider.Close()
 	saveRecipe(t, s, "purchase", "https://payments.example.com", provider.URL)
 	c := stationtest.LoopbackClient()
-	purchase := func(i int) string { return fmt.Sprint(s.PublicURL, "/objects/purchase:", i) }
+	purchase := func(i int) string { return fmt.Sprint(stationtest.SiteURL("tickets", s.PublicURL), "/purchases/", i) }
 	for i := range buyers {
 		stationtest.Send(t, c, "PUT", fmt.Sprint(s.URL, "/objects/concert:", i), "seats=5&price=2500", nil)
 		for range 2 { // as after a double click
@@ -62,17 +62,19 @@ func checkTeams(t *testing.T, s *stationtest.Station) {
 	c := stationtest.LoopbackClient()
 	site := func(team string) string { return stationtest.SiteURL(team+".team", s.PublicURL) }
 	for _, team := range []string{"red", "blue"} {
-		form := "name=ada&team=" + team + "&password=horse+is+" + team
+		form := "name=ada@x.org&team=" + team + "&password=horse+is+" + team
 		r := stationtest.Send(t, c, "POST", stationtest.SiteURL("teams", s.PublicURL), form, nil)
 		if r.Status != http.StatusSeeOther || r.Header.Get("Location") != site(team) {
 			t.Fatalf("signing up: got %s to %q, want 303 to %s", r, r.Header.Get("Location"), site(team))
 		}
 	}
-	if r := stationtest.Send(t, c, "POST", site("blue")+"/login", "name=ada&password=horse+is+red", nil); r.Status == http.StatusSeeOther {
+	r := stationtest.Send(t, c, "POST", site("blue")+"/login", "name=ada@x.org&password=horse+is+red", nil)
+	if r.Status == http.StatusSeeOther {
 		t.Error("the password for red was accepted by blue")
 	}
 	var cookies []string
-	for _, line := range stationtest.Send(t, c, "POST", site("red")+"/login", "name=ada&password=horse+is+red", nil).Header["Set-Cookie"] {
+	r = stationtest.Send(t, c, "POST", site("red")+"/login", "name=ada@x.org&password=horse+is+red", nil)
+	for _, line := range r.Header["Set-Cookie"] {
 		cookie, _, _ := strings.Cut(line, ";")
 		cookies = append(cookies, cookie)
 	}
