@@ -87,7 +87,7 @@ var operationTopics = []operationTopic{
 	{"data", regexp.MustCompile(`/(state|files)\b`)},
 	{"calls", regexp.MustCompile(`/(calls|try|jobs)$`)},
 	{"monitoring", regexp.MustCompile(`/(logs|audit|stats|changes|health|losses|metrics|plugins)\b`)},
-	{"objects", regexp.MustCompile(`/api/objects`)},
+	{"objects", regexp.MustCompile(`/api/(objects|host)`)},
 	{"console", regexp.MustCompile(` /$|/console/|/openapi`)},
 }
 

@@ -33,7 +33,7 @@ func (s *Server) checkDomains(context.Context) (all []health.Reason) {
 		all = append(all, health.Reason{
 			Kind: health.ReasonDomain, Grade: health.Warning, Object: tenant, Host: host,
 			Problem: fmt.Sprintf("%s is no longer served, because its TXT record has stopped naming %s.", host, tenant),
-			Advice:  fmt.Sprintf("Ask the customer to restore the record that \"station status %s\" shows, or to remove the domain.", tenant),
+			Advice:  fmt.Sprintf("Restore the record that \"station status %s\" shows, or remove the domain.", tenant),
 		})
 	}
 	return health.GroupInstances(all)

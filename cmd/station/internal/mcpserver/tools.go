@@ -113,6 +113,7 @@ func (tools) docs(_ context.Context, in docsArgs) (output, error) {
 
 type objectsArgs struct {
 	Object  string `json:"object,omitempty" jsonschema:"Describe the object with this ID instead of listing objects."`
+	Status  bool   `json:"status,omitempty" jsonschema:"With object: its usage and, for a tenant, its URL, domain and mounts."`
 	Modules bool   `json:"modules,omitempty" jsonschema:"List the modules in lib/ instead of the objects."`
 	Prefix  string `json:"prefix,omitempty" jsonschema:"List only objects whose IDs start with this."`
 	Cursor  string `json:"cursor,omitempty" jsonschema:"The next_cursor of the previous page."`
@@ -124,6 +125,8 @@ func (t tools) objects(ctx context.Context, in objectsArgs) (output, error) {
 	switch {
 	case in.Object != "" && in.Modules:
 		return output{}, errors.New("set either object or modules, not both")
+	case in.Status:
+		return t.getObject(ctx, in.Object, p.appendTo("/status"))
 	case in.Object != "":
 		return t.getObject(ctx, in.Object, p.appendTo(""))
 	case in.Modules:

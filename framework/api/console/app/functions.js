@@ -25,6 +25,7 @@ export default [
 ["call.deadline","","number Unix time in seconds, like time.now()"],
 ["call.job","","{ key: string, name: string, due: number, attempt: integer } set only in jobs"],
 ["call.instance","","string the name of the instance, such as \"7f3a\" in \"cart:7f3a\"; set only in a script with `object.instances`"],
+["call.tenant","","string the ID of the tenant that a mounted instance belongs to, such as \"team:ada\""],
 ["call.sender","","string the ID of the object that used objects.call, objects.create or objects.send; nil for a client"],
 ["call.listener","","station.listener set only in the message and close functions of events.subscribe"],
 ["state.get","(key, default?)","Returns the value of a key, or `default` if the key does not exist."],
