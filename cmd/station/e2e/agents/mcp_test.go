@@ -185,6 +185,7 @@ func checkReading(a *agent) {
 	a.ok("objects", args{}, `"object_id":"shop"`, `"object_id":"neighbor"`)
 	a.ok("objects", args{"modules": true}, "lib/money.lua")
 	a.ok("objects", args{"object": "shop"}, "POST /effects", "order:1")
+	a.ok("objects", args{"object": "shop", "status": true}, `"usage"`)
 	a.fails("objects", args{"object": "nothing"}, "nothing")
 	a.ok("source", args{"object": "shop"}, "version: 1\n", shopScript, "==> file page.html <==\n<p>{{orders}}")
 	a.ok("source", args{"object": "typo"}, "warning: typo.lua:1: ")

@@ -477,7 +477,7 @@ function test_emailed_links_use_the_sites_own_host()
   login.enter(member, "ada@example.com")
   member.host = "evil.example"
   post("/login/accounts", { action = "link", name = "ada@example.com" }, member)
-  member.instance, object.host = "acme", "*.teams.example"
+  member.object, member.instance, object.host = "team:acme", "acme", "*.teams.example"
   post("/login/forgotten", { name = "ada@example.com" }, member)
   test.advance(0)
   local all = table.concat(sent)
