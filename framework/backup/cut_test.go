@@ -52,7 +52,7 @@ func withCutRig(t *testing.T, name string, test func(r *cutRig)) {
 
 // begin starts a backup of the scripts a, b and c, and the turn of a.
 func (r *cutRig) begin(only instance.Selector) *cut {
-	c := r.here.beginCut(r.t.Context(), only)
+	c := r.here.beginCut(r.t.Context(), only, nil)
 	c.startTurn([]id.Object{"a", "b", "c"})
 	return c
 }

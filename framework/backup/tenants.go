@@ -73,7 +73,7 @@ func (r *restore) selectMounted(ctx context.Context) error {
 // hasTenant reports whether an item whose target has a dot in its name can be restored. lives is as in selectMounted.
 func (r *restore) hasTenant(ctx context.Context, item Item, lives map[id.Object]string) (bool, error) {
 	e, target := r.exportOf(item.ID), r.target(item.ID)
-	tenant, mounted := instance.TenantOf(target)
+	tenant, mounted := target.Tenant()
 	if !mounted || e.Remnant && target == item.ID {
 		return target == item.ID, nil
 	}

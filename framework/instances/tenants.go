@@ -19,7 +19,7 @@ func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.O
 			prefix = instance.MountedPrefix(script, tenant)
 		}
 		err := m.eachStored(ctx, prefix, func(info storage.ObjectInfo) error {
-			if owner, _ := instance.TenantOf(info.Object); owner == tenant && instance.Exists(info) {
+			if owner, _ := info.Object.Tenant(); owner == tenant && instance.Exists(info) {
 				names = append(names, info.Object)
 			}
 			return nil
@@ -34,7 +34,7 @@ func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.O
 // Retirement reads the retirement of a tenant's name, or of the tenant of a mounted instance. For any other instance, it returns the
 // zero value.
 func (m *Manager) Retirement(ctx context.Context, name id.Object) (instance.Retirement, error) {
-	tenant, mounted := instance.TenantOf(name)
+	tenant, mounted := name.Tenant()
 	if p, _ := m.Policy(name.Script()); p != nil && p.Create == "" && !mounted { // a script that does not load may have tenants
 		return instance.Retirement{}, nil
 	}
@@ -68,7 +68,7 @@ func (m *Manager) OldIDs(ctx context.Context, script id.Object) (old []id.Object
 	for query := (storage.ObjectsQuery{Prefix: instance.Prefix(script), Limit: storage.MaxPage}); ; {
 		page, next, err := m.Kernel.ListInstances(ctx, query)
 		for _, name := range page {
-			tenant, _ := instance.TenantOf(name)
+			tenant, _ := name.Tenant()
 			if _, known := isScript[tenant.Script()]; !known && err == nil {
 				isScript[tenant.Script()], err = m.HasStored(ctx, tenant.Script())
 			}

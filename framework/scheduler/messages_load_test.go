@@ -74,6 +74,18 @@ func TestRejectedCommitInBatch(t *testing.T) {
 	}
 }
 
+// onDeletion is a Courier.Instances without retired names.
+type onDeletion func()
+
+func (f onDeletion) ApplyDeletion(context.Context, id.Object, []byte) error {
+	f()
+	return nil
+}
+
+func (onDeletion) Retirement(context.Context, id.Object) (instance.Retirement, error) {
+	return instance.Retirement{}, nil
+}
+
 // TestDeletionAwaitsEarlierMessages checks that a deletion, which has no receipt, does not overtake a message whose commit is rejected.
 func TestDeletionAwaitsEarlierMessages(t *testing.T) {
 	withNetwork(t, func(t *testing.T, n *network) {
@@ -85,11 +97,10 @@ func TestDeletionAwaitsEarlierMessages(t *testing.T) {
 			}
 			return nil
 		}
-		n.courier.Delete = func(context.Context, id.Object, []byte) error {
+		n.courier.Instances = onDeletion(func() {
 			deletions.Add(1)
 			n.expect("b", "a", "1 ")
-			return nil
-		}
+		})
 		n.away.Store(true)
 		n.boot()
 		n.send("a", "b", "note", 1, 1)

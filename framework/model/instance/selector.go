@@ -35,7 +35,7 @@ func All(script id.Object) Selector { return Selector(Prefix(script) + "*") }
 
 // Has reports whether s selects an object.
 func (s Selector) Has(object id.Object) bool {
-	tenant, mounted := TenantOf(object)
+	tenant, mounted := object.Tenant()
 	return s.Matches(object) || mounted && s.Matches(tenant)
 }
 
@@ -45,8 +45,8 @@ func (s Selector) Matches(object id.Object) bool {
 	if !many {
 		return s == "" || object == stem
 	}
-	owner, within := TenantOf(stem) // "room:team.ada.*" must not match the rooms of the tenants of a script "team.ada"
-	tenant, _ := TenantOf(object)
+	owner, within := stem.Tenant() // "room:team.ada.*" must not match the rooms of the tenants of a script "team.ada"
+	tenant, _ := object.Tenant()
 	return strings.HasPrefix(string(object), string(stem)) && (!within || tenant == owner)
 }
 
@@ -56,9 +56,8 @@ func (s Selector) Rename(object id.Object, to Selector) id.Object {
 	if to == "" {
 		return object
 	}
-	if tenant, mounted := TenantOf(object); mounted && !s.Matches(object) {
-		_, name := cutLast(object.Name())
-		return id.Object(MountedPrefix(object.Script(), s.Rename(tenant, to)) + name)
+	if tenant, mounted := object.Tenant(); mounted && !s.Matches(object) {
+		return id.Object(MountedPrefix(object.Script(), s.Rename(tenant, to)) + ownName(object))
 	}
 	from, _ := s.Stem()
 	stem, _ := to.Stem()

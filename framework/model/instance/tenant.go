@@ -12,36 +12,24 @@ import (
 // Separator joins the parts of a mounted instance's name. "room:team.ada.lobby" belongs to the tenant "team:ada".
 const Separator = "."
 
-// MountedPrefix returns the prefix of the IDs of a tenant's instances of a script. A script's ID can contain dots, so only TenantOf can
-// tell whether an ID with this prefix belongs to the tenant.
+// MountedPrefix returns the prefix of the IDs of a tenant's instances of a script. A script's ID can contain dots, so only
+// id.Object.Tenant can tell whether an ID with this prefix belongs to the tenant.
 func MountedPrefix(script, tenant id.Object) string {
 	return Prefix(script) + string(tenant.Script()) + Separator + tenant.Name() + Separator
 }
 
-// TenantOf returns the tenant that a mounted instance belongs to. ok is false for any other object, and for an old ID.
-func TenantOf(object id.Object) (tenant id.Object, ok bool) {
-	owner, _ := cutLast(object.Name())
-	script, name := cutLast(owner)
-	if script == "" {
-		return "", false
-	}
-	return id.Object(script + ":" + name), true
-}
-
-// cutLast slices s around its last Separator. If there is none, before is empty.
-func cutLast(s string) (before, after string) {
-	i := strings.LastIndex(s, Separator)
-	return s[:max(i, 0)], s[i+1:]
+// ownName returns the last part of a mounted instance's name.
+func ownName(object id.Object) string {
+	return string(object[strings.LastIndex(string(object), Separator)+1:])
 }
 
 // OldID returns the ID that a mounted instance had in version 0.1, such as "room:ada.lobby". It returns "" for any other object.
 func OldID(object id.Object) id.Object {
-	tenant, mounted := TenantOf(object)
+	tenant, mounted := object.Tenant()
 	if !mounted {
 		return ""
 	}
-	_, name := cutLast(object.Name())
-	return id.Object(Prefix(object.Script()) + tenant.Name() + Separator + name)
+	return id.Object(Prefix(object.Script()) + tenant.Name() + Separator + ownName(object))
 }
 
 // IsOldID reports whether an ID has the form that OldID returns.

@@ -72,7 +72,7 @@ func (c *call) selectConflicts() (selected []apitypes.Conflict, partial bool, er
 	_, all, err := c.conflicts()
 	var first, last []apitypes.Conflict
 	for _, conflict := range all.Conflicts {
-		_, mounted := instance.TenantOf(conflict.ObjectID)
+		_, mounted := conflict.ObjectID.Tenant()
 		switch {
 		case conflict.ConflictID != c.arg(0) && !token.Scope(c.arg(0)).Contains(conflict.ObjectID): // an empty scope contains all objects
 		case mounted:
