@@ -4,41 +4,18 @@ package browser_test
 
 import (
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/chromedp/chromedp"
-	"github.com/miekg/dns"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// serveRecord starts a name server that has one TXT record while exists is true, and returns its address.
-func serveRecord(t *testing.T, name, value string, exists *atomic.Bool) net.Addr {
-	t.Helper()
-	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	respond := dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
-		reply := new(dns.Msg).SetRcode(query, dns.RcodeNameError)
-		if query.Question[0].Name == name && exists.Load() {
-			header := dns.RR_Header{Name: name, Rrtype: dns.TypeTXT, Class: dns.ClassINET}
-			reply.Rcode, reply.Answer = dns.RcodeSuccess, []dns.RR{&dns.TXT{Hdr: header, Txt: []string{value}}}
-		}
-		_ = w.WriteMsg(reply) // the station reports a failure
-	})
-	go func() { _ = dns.ActivateAndServe(nil, conn, respond) }() // ends when conn is closed
-	return conn.LocalAddr()
-}
-
-// TestSaaSRecipe follows a customer from the sign-up to a guarded socket on the customer's own domain.
+// TestSaaSRecipe follows a customer from the sign-up to a guarded socket. TestDomainInBrowser, in ../https, covers a working domain.
 func TestSaaSRecipe(t *testing.T) {
 	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
@@ -49,11 +26,10 @@ func TestSaaSRecipe(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer mail.Close() //nolint:errcheck // the test is over
-	var hasRecord atomic.Bool
-	names := serveRecord(t, "_station.team.acme.com.", "acme.teams.example.com", &hasRecord)
-	settings := fmt.Sprintf("dns = %q\nsmtp = %q\nmail_from = \"teams@example.com\"", names, mail.URL)
-	s := stationtest.LaunchHTTPS(t, work, settings, "teams.example.com", "*.teams.example.com", "team.acme.com")
+	defer mail.Close()          //nolint:errcheck // the test is over
+	const noDNS = "127.0.0.1:1" // a closed port, which keeps the test offline
+	settings := fmt.Sprintf("dns = %q\nsmtp = %q\nmail_from = \"teams@example.com\"", noDNS, mail.URL)
+	s := stationtest.LaunchHTTPS(t, work, settings, "teams.example.com", "*.teams.example.com")
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.IgnoreCertErrors, chromedp.Flag("no-proxy-server", true), chromedp.Flag("host-resolver-rules", "MAP * "+s.Addr),
 	}
@@ -77,13 +53,6 @@ func TestSaaSRecipe(t *testing.T) {
 	laptop.waitForText("Waiting for team.acme.com")
 	laptop.waitForText("_station.team.acme.com")
 	laptop.checkAccessibility()
-	hasRecord.Store(true)
-	stationtest.Until(t, "the domain works", func() bool {
-		return strings.Contains(stationtest.Send(t, s.Client, "GET", "https://team.acme.com", "", nil).Body, "Log in")
-	})
-	laptop.press("Check again")
-	laptop.waitForText("team.acme.com is verified")
-	laptop.checkAccessibility()
 
 	laptop.open("https://acme.teams.example.com/lists?name=Product+launch")
 	laptop.waitForText("Connected")
@@ -92,7 +61,7 @@ func TestSaaSRecipe(t *testing.T) {
 		waitForCondition(t, laptop.ctx, "the task is saved", `!document.forms[0].task.value`)
 	}
 
-	// The password link leads to the team's domain. Using it closes the laptop's socket.
+	// The password link ignores the unverified domain. Using it closes the laptop's socket.
 	tablet.open("https://acme.teams.example.com/lists/product-launch")
 	tablet.fill("Email address", "ada@acme.com")
 	tablet.press("I forgot my password")
@@ -101,7 +70,8 @@ func TestSaaSRecipe(t *testing.T) {
 		email, err = os.ReadFile(filepath.Join(mail.Folder, "1.eml"))
 		return err
 	})
-	tablet.open(regexp.MustCompile(`https://team\.acme\.com/login/\S+`).FindString(strings.ReplaceAll(string(email), "=\r\n", "")))
+	link := regexp.MustCompile(`https://acme\.teams\.example\.com/login/\S+`)
+	tablet.open(link.FindString(strings.ReplaceAll(string(email), "=\r\n", "")))
 	tablet.fill("New password (at least 8 characters)", "another horse\r")
 	tablet.waitForText("Team acme")
 	tablet.checkAccessibility()

@@ -10,8 +10,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,58 +22,6 @@ import (
 
 // closedPort is a port on which nothing listens. Pointing one type of ACME challenge at it forces the station to use the other type.
 const closedPort = 1
-
-// autoStation is a station that obtains its certificates from Pebble.
-type autoStation struct {
-	*stationtest.Station
-	pebble            *pebble
-	work              string
-	httpPort, tlsPort int
-}
-
-// startAuto starts Pebble and a station whose settings file begins with the given settings. The options are lines of the HTTPS block.
-func startAuto(t *testing.T, settings string, options ...string) *autoStation {
-	t.Helper()
-	s := &autoStation{pebble: startPebble(t), work: stationtest.WorkDirWith(t)}
-	settings += fmt.Sprintf(`
-transport "http" {
-  listen         = "127.0.0.1:0"
-  serves         = "objects"
-  rate           = 0
-  https          = "auto"
-  acme_email     = "admin@example.com"
-  acme_directory = %q
-  acme_ca_file   = %q
-  %s
-}
-transport "http" {
-  listen = "127.0.0.1:0"
-  serves = "objects"
-  https  = "redirect"
-}
-`, s.pebble.directory, s.pebble.caFile, strings.Join(options, "\n"))
-	if err := os.WriteFile(filepath.Join(s.work, "station.hcl"), []byte(settings), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s.launch(t)
-	return s
-}
-
-var announced = regexp.MustCompile(`^https://127.0.0.1:(\d+), redirected from 127.0.0.1:(\d+)`)
-
-func (s *autoStation) launch(t *testing.T) {
-	t.Helper()
-	s.Station = stationtest.LaunchIn(t, s.work)
-	ports := announced.FindStringSubmatch(s.PublicURL)
-	if ports == nil {
-		t.Fatalf("the station announced the public listeners %q", s.PublicURL)
-	}
-	s.tlsPort, _ = strconv.Atoi(ports[1])
-	s.httpPort, _ = strconv.Atoi(ports[2])
-	s.pebble.validateAt(s.httpPort, s.tlsPort)
-}
-
-func (s *autoStation) tlsAddr() string { return fmt.Sprint("127.0.0.1:", s.tlsPort) }
 
 // save saves the shop object with the given host name.
 func (s *autoStation) save(host string) {

@@ -38,12 +38,11 @@ func claim(s *stationtest.Station, team, domain string, headers ...string) {
 
 // TestDomainCertificate checks that only a claim together with a record gets a page and a certificate, beside a wildcard file.
 func TestDomainCertificate(t *testing.T) {
-	names := startNameServer(t)
-	names.records.Store("boards.acme.com", "ada.teams.example.com")
-	names.records.Store("unclaimed.com", "bob.teams.example.com")
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 	fileRoots := testenv.WriteCertificate(t, cert, key, "*.teams.example.com")
-	s := startAuto(t, names.setting, fmt.Sprintf("certificate_file = %q\nkey_file = %q", cert, key))
+	s := startAuto(t, "", fmt.Sprintf("certificate_file = %q\nkey_file = %q", cert, key))
+	s.names.records.Store("boards.acme.com", "ada.teams.example.com")
+	s.names.records.Store("unclaimed.com", "bob.teams.example.com")
 	source := strings.NewReader(fmt.Sprintf(`{"code": %q}`, teamScript))
 	s.Exchange(http.MethodPut, "/api/objects/team/source", source, 0, "Content-Type", "application/json")
 	run(s.Station, "station create team:ada && station create team:bob")
@@ -71,7 +70,7 @@ func TestDomainCertificate(t *testing.T) {
 	run(s.Station, "station status team:bob", "https://bob.teams.example.com", "_station.unproven.com TXT", "record is missing")
 
 	s.Shutdown()
-	names.records.Delete("boards.acme.com")
+	s.names.records.Delete("boards.acme.com")
 	s.launch(t)
 	stationtest.Until(t, "the domain stops", func() bool {
 		_, err := s.visit("boards.acme.com", "/")

@@ -1,4 +1,4 @@
-//go:build slow || external
+//go:build slow || external || browser
 
 package https_test
 
@@ -16,9 +16,10 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// nameServer serves the TXT records of tenants' domains.
+// nameServer serves the TXT records of tenants' domains. It resolves all names to 127.0.0.1, except those that begin with "nodns".
 type nameServer struct {
 	setting string   // the line of station.hcl that selects this server
+	tcpAddr string   // for Pebble, which queries over TCP
 	records sync.Map // by domain, without "_station."
 }
 
@@ -29,19 +30,31 @@ func startNameServer(t *testing.T) *nameServer {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	n := &nameServer{setting: fmt.Sprintf("dns = %q\n", conn.LocalAddr())}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = ln.Close() })
+	n := &nameServer{setting: fmt.Sprintf("dns = %q\n", conn.LocalAddr()), tcpAddr: ln.Addr().String()}
+	go func() { _ = dns.ActivateAndServe(ln, nil, n) }()   // ends when ln is closed
 	go func() { _ = dns.ActivateAndServe(nil, conn, n) }() // ends when conn is closed
 	return n
 }
 
 func (n *nameServer) ServeDNS(w dns.ResponseWriter, query *dns.Msg) {
-	name, reply := query.Question[0].Name, new(dns.Msg).SetRcode(query, dns.RcodeNameError)
-	domain, hasPrefix := strings.CutPrefix(strings.TrimSuffix(name, "."), "_station.")
-	if value, ok := n.records.Load(domain); ok && hasPrefix {
-		header := dns.RR_Header{Name: name, Rrtype: dns.TypeTXT, Class: dns.ClassINET}
-		reply.Rcode, reply.Answer = dns.RcodeSuccess, []dns.RR{&dns.TXT{Hdr: header, Txt: []string{value.(string)}}}
+	q, reply := query.Question[0], new(dns.Msg).SetReply(query)
+	header := dns.RR_Header{Name: q.Name, Rrtype: q.Qtype, Class: dns.ClassINET}
+	domain, hasPrefix := strings.CutPrefix(strings.TrimSuffix(q.Name, "."), "_station.")
+	value, hasRecord := n.records.Load(domain)
+	switch {
+	case q.Qtype == dns.TypeTXT && hasPrefix && hasRecord:
+		reply.Answer = []dns.RR{&dns.TXT{Hdr: header, Txt: []string{value.(string)}}}
+	case q.Qtype == dns.TypeTXT:
+		reply.Rcode = dns.RcodeNameError
+	case q.Qtype == dns.TypeA && !strings.HasPrefix(q.Name, "nodns"):
+		reply.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(127, 0, 0, 1)}}
 	}
-	_ = w.WriteMsg(reply) // the station reports a failure
+	_ = w.WriteMsg(reply) // the client reports a failure
 }
 
 const teamScript = `object.instances = { max = 9, create = "setup", domain = "domain" }

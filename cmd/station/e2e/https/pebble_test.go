@@ -1,4 +1,4 @@
-//go:build slow
+//go:build slow || browser
 
 package https_test
 
@@ -8,13 +8,15 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"encoding/pem"
+	"fmt"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +27,8 @@ import (
 	"github.com/letsencrypt/pebble/v2/db"
 	"github.com/letsencrypt/pebble/v2/va"
 	"github.com/letsencrypt/pebble/v2/wfe"
-	"github.com/miekg/dns"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
 // pebble is an in-process instance of Let's Encrypt's ACME test server. It validates challenges over the network.
@@ -55,12 +58,12 @@ type order struct {
 var discard = log.New(io.Discard, "", 0)
 
 // startPebble starts an ACME server. Call validateAt before the first order.
-func startPebble(t *testing.T) *pebble {
+func startPebble(t *testing.T, names *nameServer) *pebble {
 	t.Helper()
 	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
 	t.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
 	t.Setenv("PEBBLE_AUTHZREUSE", "0")
-	p := &pebble{store: db.NewMemoryStore(), roots: x509.NewCertPool(), resolver: startDNS(t)}
+	p := &pebble{store: db.NewMemoryStore(), roots: x509.NewCertPool(), resolver: names.tcpAddr}
 	p.ca = ca.New(discard, p.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {}, "shortlived": {}})
 	p.roots.AddCert(p.ca.GetRootCert(0).Cert)
 	srv := httptest.NewTLSServer(p)
@@ -128,22 +131,56 @@ func (p *pebble) ordered() []order {
 	return p.orders
 }
 
-// startDNS starts a DNS server that resolves all names to 127.0.0.1, except for those that begin with "nodns".
-func startDNS(t *testing.T) (addr string) {
+// autoStation is a station that obtains its certificates from Pebble.
+type autoStation struct {
+	*stationtest.Station
+	names             *nameServer
+	pebble            *pebble
+	work              string
+	httpPort, tlsPort int
+}
+
+// startAuto starts a name server, Pebble and a station with the given settings. The options are lines of the HTTPS block.
+func startAuto(t *testing.T, settings string, options ...string) *autoStation {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
+	names := startNameServer(t)
+	s := &autoStation{names: names, pebble: startPebble(t, names), work: stationtest.WorkDirWith(t)}
+	settings += fmt.Sprintf(`
+transport "http" {
+  listen         = "127.0.0.1:0"
+  serves         = "objects"
+  rate           = 0
+  https          = "auto"
+  acme_email     = "admin@example.com"
+  acme_directory = %q
+  acme_ca_file   = %q
+  %s
+}
+transport "http" {
+  listen = "127.0.0.1:0"
+  serves = "objects"
+  https  = "redirect"
+}
+`, s.pebble.directory, s.pebble.caFile, strings.Join(options, "\n"))
+	if err := os.WriteFile(filepath.Join(s.work, "station.hcl"), []byte(names.setting+settings), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = ln.Close() })
-	resolve := func(w dns.ResponseWriter, query *dns.Msg) {
-		reply := new(dns.Msg).SetReply(query)
-		if q := query.Question[0]; q.Qtype == dns.TypeA && !strings.HasPrefix(q.Name, "nodns") {
-			header := dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET}
-			reply.Answer = []dns.RR{&dns.A{Hdr: header, A: net.IPv4(127, 0, 0, 1)}}
-		}
-		_ = w.WriteMsg(reply) // Pebble reports a failure
-	}
-	go func() { _ = dns.ActivateAndServe(ln, nil, dns.HandlerFunc(resolve)) }() // ends when ln is closed
-	return ln.Addr().String()
+	s.launch(t)
+	return s
 }
+
+var announced = regexp.MustCompile(`^https://127.0.0.1:(\d+), redirected from 127.0.0.1:(\d+)`)
+
+func (s *autoStation) launch(t *testing.T) {
+	t.Helper()
+	s.Station = stationtest.LaunchIn(t, s.work)
+	ports := announced.FindStringSubmatch(s.PublicURL)
+	if ports == nil {
+		t.Fatalf("the station announced the public listeners %q", s.PublicURL)
+	}
+	s.tlsPort, _ = strconv.Atoi(ports[1])
+	s.httpPort, _ = strconv.Atoi(ports[2])
+	s.pebble.validateAt(s.httpPort, s.tlsPort)
+}
+
+func (s *autoStation) tlsAddr() string { return fmt.Sprint("127.0.0.1:", s.tlsPort) }
