@@ -153,7 +153,7 @@ func revocation(ctx context.Context) error {
 	return nil
 }
 
-// revocableBody is a request body that fails once the request's token is no longer valid.
+// revocableBody is a request body that fails once the request's token, or the decision of its guard, is no longer valid.
 type revocableBody struct {
 	io.ReadCloser
 	revoked func() error

@@ -230,7 +230,7 @@ func allowance(n int64) time.Duration {
 }
 
 func bodyError(err error) error {
-	if errs.Is(err, errs.Unauthorized) { // see revocableBody
+	if errs.Is(err, errs.Unauthorized) || errors.Is(err, errRevoked) { // see revocableBody
 		return err
 	}
 	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {

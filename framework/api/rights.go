@@ -157,7 +157,8 @@ func (x *exchange) checkHost() error {
 	}
 	hint := "Use localhost or 127.0.0.1."
 	if x.ObjectsOnly {
-		hint = "To serve an object under this name, add the name to `object.host` in the script."
+		hint = "To serve an object under this name, add the name to `object.host` in the script. " +
+			"A tenant's own domain needs its TXT record instead."
 	}
 	return errs.New(errs.Forbidden, "unknown_host", "This station does not serve the host name %q. %s", clip(x.r.Host), hint)
 }

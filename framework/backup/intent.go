@@ -130,7 +130,7 @@ func (m *Manager) settle(ctx context.Context) error {
 		}
 	}
 	if in.Object != "" {
-		err := m.deleteChunks(ctx, in.Export.chunkNames()) // frees the disk for the import
+		err := m.deleteChunks(ctx, in.Export.chunkSizes()) // frees the disk for the import
 		if err == nil {
 			err = m.finishReplacing(ctx, in)
 		}

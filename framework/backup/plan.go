@@ -90,7 +90,7 @@ func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
 		return err
 	})
 	if err == nil && r.stage.err == nil {
-		r.stage.err = r.stage.flush(ctx)
+		r.stage.err = r.stage.flush()
 	}
 	if r.stage.err != nil {
 		return errs.Wrap(errs.Unavailable, "backup.Restore", r.stage.err,
@@ -125,10 +125,8 @@ func (r *restore) selectItems(ctx context.Context) error {
 	if r.Only != "" && len(r.items)+len(r.backup.Absent) == 0 {
 		return r.notInBackup()
 	}
-	from, many := r.Only.Stem()
-	if to, toMany := r.As.Stem(); to != "" && (from == "" || many != toMany || from.IsInstance() && !to.IsInstance()) {
-		return errs.New(errs.Invalid, "bad_parameter",
-			"Select what to restore as %q: an object for an object, an object or instance for an instance, or a wildcard for a wildcard.", r.As)
+	if err := r.checkAs(); err != nil {
+		return err
 	}
 	if err := r.selectMounted(ctx); err != nil {
 		return err

@@ -35,8 +35,8 @@ func (s span) chunk() (name string, offset, size int64) {
 // skip returns the span without its first n bytes.
 func (s span) skip(n int64) span { return span{s.Run, s.Offset + n, s.Size - n} }
 
-// chunkNames returns the number of bytes that the span has in each file.
-func (s span) chunkNames() map[string]int64 {
+// chunkSizes returns the number of bytes that the span has in each file.
+func (s span) chunkSizes() map[string]int64 {
 	sizes := map[string]int64{}
 	for s.Size > 0 {
 		name, _, size := s.chunk()
@@ -48,7 +48,7 @@ func (s span) chunkNames() map[string]int64 {
 // stage writes and releases the files of one restore.
 type stage struct {
 	*Manager
-	ctx      context.Context // for Write
+	ctx      context.Context // for Write and flush
 	discards bool            // only count the bytes, for a dry run
 
 	run    string
@@ -70,35 +70,35 @@ func (s *stage) Write(b []byte) (int, error) {
 		s.size += int64(n)
 		rest = rest[n:]
 		if len(s.buffer) == chunkSize {
-			s.err = s.flush(s.ctx)
+			s.err = s.flush()
 		}
 	}
 	return len(b), s.err
 }
 
 // flush stores the buffer as a file.
-func (s *stage) flush(ctx context.Context) error {
+func (s *stage) flush() error {
 	content := s.buffer
 	s.buffer = s.buffer[:0]
 	if s.discards || len(content) == 0 {
 		return nil
 	}
-	upload, err := s.Store.WriteFile(ctx, s.Staging.Object(), bytes.NewReader(content))
+	upload, err := s.Store.WriteFile(s.ctx, s.Staging.Object(), bytes.NewReader(content))
 	if err != nil {
 		return err
 	}
 	name, _, _ := span{Run: s.run, Offset: s.size - upload.Size}.chunk()
 	s.needed[name] = upload.Size
-	err = s.Staging.SetFile(ctx, name, &upload)
+	err = s.Staging.SetFile(s.ctx, name, &upload)
 	if err != nil {
-		_ = s.Store.DropUpload(context.WithoutCancel(ctx), s.Staging.Object(), upload.ID) // otherwise the upload expires
+		_ = s.Store.DropUpload(context.WithoutCancel(s.ctx), s.Staging.Object(), upload.ID) // otherwise the upload expires
 	}
 	return err
 }
 
 // release notes that a span is no longer needed, and deletes the files that only such spans are in.
 func (s *stage) release(ctx context.Context, at span) error {
-	for name, size := range at.chunkNames() {
+	for name, size := range at.chunkSizes() {
 		s.needed[name] -= size
 		if s.needed[name] > 0 {
 			continue

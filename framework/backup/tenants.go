@@ -39,7 +39,7 @@ func (r *restore) selectMounted(ctx context.Context) error {
 		}
 	}
 	for _, item := range r.items {
-		if !strings.Contains(r.target(item.ID).Name(), instance.Separator) {
+		if !strings.Contains(r.target(item.ID).Name(), instance.Separator) || r.exportOf(item.ID).Record.Tenants {
 			first = append(first, item)
 		} else if has, err := r.hasTenant(ctx, item, lives); err != nil {
 			return err
@@ -120,7 +120,7 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 		return nil
 	}
 	owner, err := r.liveRecord(ctx, target)
-	if err != nil || !owner.Tenants {
+	if err != nil || owner.Life != "" && !owner.Tenants {
 		return err
 	}
 	retired, err := r.Sources.Instances.Retirement(ctx, target)
@@ -128,7 +128,11 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 		return err
 	}
 	e := r.exportOf(item.ID)
-	if life := cmp.Or(owner.Life, retired.Life); life == "" || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
+	life := cmp.Or(owner.Life, retired.Life)
+	if life == "" && target != item.ID {
+		return r.Sources.Instances.CheckNoOutbox(ctx, target, owner.Settings)
+	}
+	if life == "" || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
 		return nil
 	}
 	return errs.New(errs.Conflict, "other_instance", "The name %q belongs to another tenant than the one in the backup, or is retired. "+
@@ -160,7 +164,9 @@ func (r *restore) surplus(ctx context.Context) (names []id.Object, err error) {
 			return nil, err
 		}
 		for _, name := range slices.DeleteFunc(mounted, func(name id.Object) bool { return r.targets[name] }) {
-			unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool { return instance.Selector(f.Name).Matches(name) })
+			unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool {
+				return instance.Selector(f.Name).Matches(name) || f.Name == oldIDsOf(item.ID)
+			})
 			switch live, err := r.liveRecord(ctx, name); {
 			case err != nil:
 				return nil, err

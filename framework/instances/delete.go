@@ -31,8 +31,8 @@ type Deleted struct {
 
 // Delete deletes an instance with its history, files and log, and a tenant with its mounted instances. Messages that they have sent to
 // other objects are still delivered. A tenant's name is retired unless release is set, which also frees a name that is retired already.
-// Delete returns errs.NotFound if there is nothing to do, and errs.Conflict if a token prevents the release. It also works while the
-// script is out of service.
+// Delete returns errs.NotFound if there is nothing to do, and errs.Conflict if a token or an old ID is in the way. It also works while
+// the script is out of service.
 func (m *Manager) Delete(ctx context.Context, name id.Object, release bool) (Deleted, error) {
 	done, err := m.deleteAndSettle(ctx, name, deletion{Among: instance.Selector(name), Release: release})
 	if err == nil && done == (Deleted{}) {
@@ -42,6 +42,9 @@ func (m *Manager) Delete(ctx context.Context, name id.Object, release bool) (Del
 }
 
 func (m *Manager) deleteAndSettle(ctx context.Context, name id.Object, d deletion) (Deleted, error) {
+	if err := m.CheckNoOldIDs(ctx, name); err != nil {
+		return Deleted{}, err
+	}
 	done, err := m.at.delete(ctx, name, d)
 	if err != nil {
 		return done, err

@@ -5,8 +5,11 @@ import (
 	"context"
 	"strings"
 
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -40,6 +43,78 @@ func (m *Manager) Retirement(ctx context.Context, name id.Object) (instance.Reti
 	}
 	value, err := m.storedKey(ctx, cmp.Or(tenant, name), keyspace.Retired)
 	return instance.ParseRetirement(value), err
+}
+
+// CheckNoOutbox returns errs.Conflict if the next owner of a tenant's name would inherit the undelivered messages of a deleted one.
+func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instance.Settings) error {
+	if !s.Tenants {
+		return nil
+	}
+	check := func(info storage.ObjectInfo) error {
+		if instance.Exists(info) || !instance.Selector(tenant).Has(info.Object) {
+			return nil
+		}
+		row, err := storage.FirstKey(ctx, m.Directory().State, storage.StateQuery{Object: info.Object, Prefix: keyspace.Outbox})
+		if row.Key != "" {
+			err = errs.New(errs.Conflict, model.InstanceDeleting,
+				"An earlier tenant named %q has undelivered messages. See \"station jobs ls %s\".", tenant, info.Object)
+		}
+		return err
+	}
+	err := check(storage.ObjectInfo{Object: tenant})
+	for _, script := range s.Mounts {
+		err = cmp.Or(err, m.eachStored(ctx, instance.MountedPrefix(script, tenant), check))
+	}
+	return err
+}
+
+// Renamed gives an instance that was restored under a new ID a life of its own, and that ID's tenant. earlier is the retirement that the
+// restore has replaced.
+func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.Retirement) (err error) {
+	var owner instance.Record
+	tenant, mounted := name.Tenant()
+	if mounted {
+		if owner, err = m.RecordOf(ctx, tenant); err != nil {
+			return err
+		}
+	}
+	if earlier.Active() {
+		earlier = instance.Retirement{Until: m.Kernel.Now().UTC()}
+	}
+	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		r, exists := tx.Instance()
+		if exists {
+			r.Life, r.Tenant = "", owner.Life // the commit chooses the life
+			tx.SetReserved(keyspace.Instance, r.Value())
+		}
+		if r.Tenants {
+			tx.SetReserved(keyspace.Retired, earlier.Value())
+		}
+		return nil
+	})
+}
+
+// CheckNoOldIDs returns errs.Conflict if a tenant may have mounted instances with IDs of version 0.1, which its own ID does not select.
+// Those are not recent, so it reads this station's storage.
+func (m *Manager) CheckNoOldIDs(ctx context.Context, tenant id.Object) error {
+	p, _ := m.Policy(tenant.Script()) // health still names them
+	if p == nil {
+		return nil
+	}
+	for _, script := range p.Mounts {
+		prefix := instance.Prefix(script) + tenant.Name() + instance.Separator
+		page, err := m.Store.Objects(ctx, storage.ObjectsQuery{Prefix: prefix, Limit: storage.MaxPage})
+		if err != nil {
+			return err
+		}
+		for _, info := range page {
+			if instance.IsOldID(info.Object) && instance.Exists(info) {
+				return errs.New(errs.Conflict, model.OldID,
+					"%q still has an ID of version 0.1. Rename it as \"station health\" shows, or delete it.", info.Object)
+			}
+		}
+	}
+	return nil
 }
 
 // RebuildRecord returns a record for an instance that has lost its own. A tenant gets the life that its mounted instances name.

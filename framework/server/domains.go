@@ -3,9 +3,13 @@ package server
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"github.com/dbbasic/station/framework/instances/domains"
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -18,7 +22,20 @@ func (s *Server) createDomains() part {
 		o.File = filepath.Join(s.config.Data, "domains.json")
 	}
 	s.Domains = domains.New(o)
-	return part{start: func(ctx context.Context) func() { return background(ctx, s.Domains.Run) }, health: s.checkDomains}
+	hostsAt := rpc.Register(s.peers, "/domains", func(context.Context, id.Station, struct{}) ([]string, error) {
+		return s.Domains.Hosts(), nil
+	})
+	fromPeers := func(ctx context.Context) []string {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		lists := rpc.Gather(s.Cluster.ActivePeers(), func(peer id.Station) ([]string, bool) {
+			hosts, err := hostsAt(ctx, peer, struct{}{})
+			return hosts, err == nil // health reports a station that does not respond
+		})
+		return slices.Concat(slices.Collect(maps.Values(lists))...)
+	}
+	run := func(ctx context.Context) { s.Domains.Run(ctx, fromPeers) }
+	return part{start: func(ctx context.Context) func() { return background(ctx, run) }, health: s.checkDomains}
 }
 
 // siteURL implements kernel.Options.SiteURL.

@@ -85,6 +85,7 @@ local DOMAIN = { domain = { trim = true, pattern = "%w[%w.-]*%.%a[%w-]+", messag
 route("POST /settings/domain", function(request, call)
   local input, _, problem = validate(request, DOMAIN)
   local domain, ours = input and input.domain:lower(), object.host:sub(2)
+  if domain and (domain:find("%.[.-]") or domain:find("%.localhost$")) then problem = DOMAIN.domain.message end
   if domain and ("." .. domain):sub(-#ours) == ours then problem = "Enter a domain that you own." end
   if problem then return show_settings(call, { error = problem, typed = tostring(request.domain or "") }, 422) end
   state.set("domain", domain)

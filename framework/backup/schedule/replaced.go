@@ -73,7 +73,9 @@ func (s *Scheduler) SaveReplaced(ctx context.Context, write func(io.Writer) (bac
 // ListReplaced returns the backups that SaveReplaced has stored on all active stations, in no particular order.
 func (s *Scheduler) ListReplaced(ctx context.Context) (all []Backup, err error) {
 	for _, station := range append([]id.Station{s.Station}, s.Cluster.ActivePeers()...) {
-		backups, err := s.replaced.listAt(ctx, station, struct{}{})
+		limited, cancel := context.WithTimeout(ctx, 10*time.Second) // a paused station never responds
+		backups, err := s.replaced.listAt(limited, station, struct{}{})
+		cancel()
 		if err != nil && station == s.Station {
 			return nil, errs.New(errs.Unavailable, CodeFailed, "Cannot read the backups in %s: %s", s.replaced.folder.path, describe(err))
 		} else if err != nil { // the others may be what the operator needs

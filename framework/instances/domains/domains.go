@@ -174,7 +174,7 @@ func (v *Verifier) lookUp(ctx context.Context, host string) (id.Object, error) {
 	}
 	slices.Sort(records) // all stations choose the same tenant
 	for _, record := range records[:min(len(records), maxRecords)] {
-		tenant, err := v.Sites.Site(ctx, strings.ToLower(record))
+		tenant, err := v.Sites.Site(ctx, strings.ToLower(strings.Trim(record, ` "`)))
 		if err != nil {
 			return "", err
 		}

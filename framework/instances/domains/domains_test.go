@@ -183,7 +183,7 @@ func TestOneDomainPerTenant(t *testing.T) {
 
 func TestIdleDomain(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
-		go w.Run(t.Context())
+		go w.Run(t.Context(), func(context.Context) []string { return nil })
 		wantLost := func(want id.Object) {
 			t.Helper()
 			time.Sleep(time.Minute + time.Second)
@@ -216,5 +216,18 @@ func TestDamagedFile(t *testing.T) {
 			w.Verifier = New(w.Options)
 			w.want("acme.com", "team:ada")
 		}
+	})
+}
+
+func TestDomainOfAPeer(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.connect("bob", "globex.com")
+		w.values.Store("globex.com", `"bob.teams.example"`) // some providers store the quotes
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go w.Run(ctx, func(context.Context) []string { return []string{"globex.com"} })
+		time.Sleep(90 * time.Second)
+		w.flood(250)
+		w.want("globex.com", "team:bob")
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -122,21 +123,27 @@ func (v *Verifier) load() {
 	}
 }
 
-// Run checks all verified domains about once a minute until ctx ends, so that changes to idle ones are noticed too.
-func (v *Verifier) Run(ctx context.Context) {
+// Run checks all verified domains about once a minute until ctx ends, so that changes to idle ones are noticed too. It also verifies
+// the names that fromPeers returns, so that a flood cannot delay a domain's first request to this station.
+func (v *Verifier) Run(ctx context.Context, fromPeers func(context.Context) []string) {
 	rounds, checks := rate.NewLimiter(rate.Every(time.Minute), 1), rate.NewLimiter(totalRate, 1)
 	rounds.Allow() // a cluster member may not have its scripts yet
 	for rounds.Wait(ctx) == nil {
-		for host := range v.verified.snapshot() {
+		hosts := append(v.Hosts(), fromPeers(ctx)...)
+		slices.Sort(hosts)
+		for _, host := range slices.Compact(hosts) {
 			if checks.Wait(ctx) != nil {
 				return
 			}
-			if _, err := v.recheck(ctx, host); err != nil { // storage or a peer is unhealthy, which is reported separately
+			if _, err := v.find(ctx, host, func() bool { return true }); err != nil { // the next round tries again
 				v.Log.Debug("cannot read a tenant's domain", "host", host, "error", err)
 			}
 		}
 	}
 }
+
+// Hosts returns the domains that have been verified on this station.
+func (v *Verifier) Hosts() []string { return slices.Collect(maps.Keys(v.verified.snapshot())) }
 
 // Lost returns the domains that used to work and whose record has disappeared, with the tenants that claimed them at the last check.
 func (v *Verifier) Lost() map[string]id.Object {

@@ -116,26 +116,51 @@ func (f *folder) check(c scriptdir.Script) (problems []Problem) {
 	return problems
 }
 
-// checkReachable warns if a script's instances are public, but are neither sites nor mounted by one.
+// checkReachable warns if a script's instances are public, but are neither sites nor mounted by one, or if one site
+// exposes what another guards.
 func (f *folder) checkReachable(c scriptdir.Script, vm *luahost.VM) []Problem {
 	policy, _ := vm.Instances() // the loader has checked the declarations
 	access, _ := vm.Access()
-	if policy == nil || policy.Tenants || !access.Some() || slices.Contains(f.mounted(), c.Object) {
+	if policy == nil || policy.Tenants || !access.Some() {
 		return nil
 	}
-	return []Problem{{Path: filepath.Join(f.path, c.Path), Warning: true, Message: fmt.Sprintf(
-		"the instances are public, but visitors reach them only through a site; add `object.mounts = { [\"/%s\"] = %[1]q }` to one",
-		c.Object)}}
+	problem := Problem{Path: filepath.Join(f.path, c.Path), Warning: true}
+	switch by, mounted := f.mounted()[c.Object]; {
+	case by.guarded != "" && by.open != "":
+		problem.Message = fmt.Sprintf("%s guards the instances, but %s mounts the same ones without `object.before`", by.guarded, by.open)
+	case mounted:
+		return nil
+	default:
+		problem.Message = fmt.Sprintf(
+			"the instances are public, but visitors reach them only through a site; add `object.mounts = { [\"/%s\"] = %[1]q }` to one",
+			c.Object)
+	}
+	return []Problem{problem}
 }
 
-// mountedBy returns the IDs in the scripts' `object.mounts`.
-func (f *folder) mountedBy(scripts []scriptdir.Script) (mounted []id.Object) {
+// sites names an ordinary site that mounts a script with a guard, and one that does so without. Either may be empty.
+type sites struct{ guarded, open id.Object }
+
+// mountedBy returns an entry for each ID in the scripts' `object.mounts`.
+func (f *folder) mountedBy(scripts []scriptdir.Script) map[id.Object]sites {
+	mounted := map[id.Object]sites{}
 	for _, c := range scripts {
-		if vm, err := f.loader(c)(); err == nil { // check reports the error
-			mounts, _ := vm.Mounts() // the loader has checked them
-			mounted = slices.AppendSeq(mounted, maps.Values(mounts))
-			vm.Close()
+		vm, err := f.loader(c)()
+		if err != nil { // check reports the error
+			continue
 		}
+		mounts, _ := vm.Mounts() // the loader has checked the declarations
+		tenants, _ := vm.Instances()
+		for _, script := range mounts {
+			by := mounted[script]
+			if tenants == nil && vm.HasBefore() {
+				by.guarded = c.Object
+			} else if tenants == nil {
+				by.open = c.Object
+			}
+			mounted[script] = by
+		}
+		vm.Close()
 	}
 	return mounted
 }
@@ -158,8 +183,8 @@ func (s Scripts) Objects() (objects []id.Object, folder string, err error) {
 type folder struct {
 	path     string
 	modules  luahost.Modules
-	required func() map[string]bool // see requiredBy
-	mounted  func() []id.Object     // see mountedBy
+	required func() map[string]bool     // see requiredBy
+	mounted  func() map[id.Object]sites // see mountedBy
 	settings luahost.Settings
 	limits   luahost.Limits
 }
@@ -175,7 +200,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
 	}
 	f.required = sync.OnceValue(func() map[string]bool { return f.requiredBy(slices.Concat(found.Scripts, found.Others)) })
-	f.mounted = sync.OnceValue(func() []id.Object { return f.mountedBy(slices.Concat(found.Scripts, found.Others)) })
+	f.mounted = sync.OnceValue(func() map[id.Object]sites { return f.mountedBy(slices.Concat(found.Scripts, found.Others)) })
 	return found, f, nil
 }
 

@@ -1,9 +1,11 @@
 package httpapi_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
@@ -251,6 +253,32 @@ func TestGuardedSocket(t *testing.T) {
 	s.Fetch("DELETE", "/api/objects/office", nil, http.StatusOK)
 	if all, err := io.ReadAll(stream.Body); err != nil || !strings.Contains(string(all), "hello guest") {
 		t.Errorf("the event stream of a deleted site: got %q, %v; want its start and its end", all, err)
+	}
+	s.Shutdown()
+}
+
+// TestGuardedUpload checks that a request cannot outlast a logout by holding back the end of its body.
+func TestGuardedUpload(t *testing.T) {
+	t.Parallel()
+	counting := strings.Replace(stationtest.GuardingSite, "call.cookies.site = call.station", `state.incr("admitted")`, 1)
+	s := stationtest.StartWithScripts(t, "office", counting, "desk", stationtest.GuardedInstance)
+	c, site := stationtest.LoopbackClient(), stationtest.SiteURL("office", s.URL)
+	session := "Bearer " + stationtest.Send(t, c, "POST", site, "", nil).Body
+	conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", strings.TrimPrefix(s.URL, "http://"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close() //nolint:errcheck // the response has been read
+	fmt.Fprintf(conn, "POST /desks/a HTTP/1.1\r\nHost: office.localhost\r\nAuthorization: %s\r\nContent-Length: 200001\r\n\r\n%s",
+		session, strings.Repeat("x", 200_000))
+	stationtest.Until(t, "the guard has run", func() bool {
+		return strings.Contains(string(s.Fetch("GET", "/api/objects/office/state", nil, http.StatusOK)), "admitted")
+	})
+	stationtest.Send(t, c, "POST", site+"/logout", "", map[string]string{"Authorization": session})
+	time.Sleep(2 * time.Second) // a guard's decision always holds for a second
+	fmt.Fprint(conn, "x")
+	if status, err := bufio.NewReader(conn).ReadString('\n'); !strings.Contains(status, " 503 ") {
+		t.Errorf("got %q, %v; want 503", status, err)
 	}
 	s.Shutdown()
 }
