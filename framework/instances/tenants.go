@@ -68,7 +68,7 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 	return err
 }
 
-// Renamed gives an instance that was restored under a new ID a life of its own, and that ID's tenant. earlier is the retirement that the
+// Renamed assigns a new life and the new ID's tenant to an instance that was restored under that ID. earlier is the retirement that the
 // restore has replaced.
 func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.Retirement) (err error) {
 	var owner instance.Record

@@ -23,7 +23,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// RecordPrefix, followed by a domain, is the name of the domain's TXT record.
+// RecordPrefix precedes a domain in the name of the domain's TXT record.
 const RecordPrefix = "_station."
 
 const (
