@@ -84,9 +84,10 @@ func openAccounts(t *testing.T, c *stationtest.Cluster, n int) *stationtest.Bank
 // checkTransfers makes backups during transfers, and checks that each transfer is applied exactly once after a restore.
 func checkTransfers(t *testing.T, c *stationtest.Cluster, accounts, backups int) {
 	bank := openAccounts(t, c, accounts)
-	pace := time.Tick(50 * time.Millisecond) // on a saturated machine, the waits would only measure the load
+	const interval = 50 * time.Millisecond
+	pace := time.NewTicker(interval) // on a saturated machine, the waits would only measure the load
 	clients := &stationtest.Bank{Accounts: bank.Accounts, Request: func(method, path, body string) stationtest.Result {
-		<-pace
+		<-pace.C
 		return bank.Request(method, path, body)
 	}}
 	stop := clients.Transfer(t, testenv.Rand(t), bank.Accounts)
@@ -94,7 +95,11 @@ func checkTransfers(t *testing.T, c *stationtest.Cluster, accounts, backups int)
 	for i := range backups {
 		clients.AwaitTransfers(t, 20)
 		began := time.Now()
+		// On a busy machine, the backlog would otherwise grow until it starves the backup.
+		slowDown := time.AfterFunc(3*time.Second, func() { pace.Reset(10 * interval) })
 		file, out := backUp(t, c.Members[i%len(c.Members)])
+		slowDown.Stop()
+		pace.Reset(interval)
 		t.Logf("backup %d took %v", i, time.Since(began).Round(time.Millisecond))
 		if strings.Contains(out, "inconsistent") {
 			t.Fatalf("backup %d gave up: %s", i, out)
