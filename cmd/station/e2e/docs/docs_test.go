@@ -102,7 +102,8 @@ func runExamples(t *testing.T, blocks []stationtest.CodeBlock) {
 		t.Fatal(err)
 	}
 	for _, name := range objects {
-		call := regexp.MustCompile(`(/objects/|station run |station (test|check) scripts/)` + name + `\b|//` + name + `\.localhost`)
+		call := regexp.MustCompile(`(/objects/|station run |station (test|check) scripts/)` + name + `\b|//` + name + `\.localhost` +
+			`|\.localhost:8001/` + name + `s/`) // a mount
 		if !call.MatchString(commands) {
 			t.Errorf("no command calls the object %s", name)
 		}
