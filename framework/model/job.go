@@ -21,6 +21,7 @@ func JobCall(object id.Object, requestID string, j *jobs.Job, waits func()) Call
 			Due:         j.Planned(),
 			Attempt:     j.Attempt(),
 			HasResponse: j.Response != nil,
+			IsLong:      j.IsLong(),
 			Waits:       waits,
 		},
 	}

@@ -23,9 +23,9 @@ type resendCheck struct{}
 // The transport retries in two loops, and each loop needs its own hook:
 //   - The outer loop calls Transport.Proxy before each attempt and stops if that fails. See refuseResend.
 //   - The HTTP/2 loop calls GotConn before each attempt and checks the context before it writes the headers.
-func (c *Client) roundTrip(request *http.Request, once bool) (*http.Response, error) {
+func (p *pool) roundTrip(request *http.Request, once bool) (*http.Response, error) {
 	if !once {
-		return c.http.RoundTrip(request)
+		return p.http.RoundTrip(request)
 	}
 	ctx, cancel := context.WithCancelCause(request.Context()) // Do releases this context by canceling the parent
 	var written atomic.Bool
@@ -40,7 +40,7 @@ func (c *Client) roundTrip(request *http.Request, once bool) (*http.Response, er
 		WroteHeaders: func() { written.Store(true) },
 		GotConn:      func(httptrace.GotConnInfo) { _ = check() }, // takes effect through the context
 	})
-	response, err := c.http.RoundTrip(request.WithContext(traced))
+	response, err := p.http.RoundTrip(request.WithContext(traced))
 	if err != nil && errors.Is(context.Cause(ctx), errNotResent) {
 		return nil, errNotResent
 	}

@@ -124,6 +124,9 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 		j.Queued = lengths[j.Name]
 		if at := slices.IndexFunc(running, func(r JobRun) bool { return r.Key == j.Key }); at >= 0 {
 			j.State, j.Due = JobRunning, running[at].Due
+			if j.standIn {
+				j.State = JobOpen
+			}
 		}
 	}
 	slices.SortStableFunc(l.Jobs, func(x, y ListedJob) int { return x.State.Rank() - y.State.Rank() })
@@ -266,6 +269,9 @@ func (a *Admin) WaitingByFunction(ctx context.Context, object id.Object, withMes
 			if j.Run != "" && j.Schedule == nil && !j.GaveUp {
 				w.Jobs[j.Run]++
 			}
+			if j.Chunk != "" && (j.Open || j.Sends()) {
+				w.Jobs[j.Chunk]++
+			}
 			return !j.GaveUp // waiting jobs precede failed ones
 		})
 		if err != nil {
@@ -319,6 +325,9 @@ const shortPayload = 1 << 10
 
 func listed(j *jobs.Job) ListedJob {
 	l := ListedJob{State: JobWaiting, Key: j.RunKey(), Name: j.Name, Action: j.Does(), Due: j.Due, Failed: j.Failed, Error: j.Error}
+	if j.Open {
+		l.Key, l.standIn = j.ID, true
+	}
 	if j.GaveUp {
 		l.State = JobFailed
 	}

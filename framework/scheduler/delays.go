@@ -23,6 +23,7 @@ const delayPause = 10 * time.Second
 type Delay struct {
 	Object id.Object
 	Waited time.Duration // since the work became due, or since this station could first run it if that is later
+	Held   bool          // the script or the tenant has used up its share of slots
 }
 
 // Delays returns the longest delay of each script that had due work at the last measurement, including that of its instances.
@@ -48,7 +49,7 @@ func (a *Admin) MeasureDelays(ctx context.Context, log *slog.Logger) {
 			if err != nil { // storage is unhealthy, which is reported separately
 				log.Debug("cannot check whether jobs are late", "object", due.object, "error", err)
 			}
-			d.Waited = min(d.Waited, time.Since(due.since))
+			d.Waited, d.Held = min(d.Waited, time.Since(due.since)), due.held
 			if d.Waited > longest[due.object.Script()].Waited {
 				longest[due.object.Script()] = d
 			}
@@ -93,7 +94,7 @@ func (a *Admin) delayOf(ctx context.Context, object id.Object) (d Delay, err err
 			}
 		}
 		if waited := now.Sub(since); waited > d.Waited {
-			d = Delay{object, waited}
+			d = Delay{Object: object, Waited: waited}
 		}
 	}
 	return d, err

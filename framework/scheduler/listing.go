@@ -36,7 +36,7 @@ const MaxListed = 1000
 // JobList lists an object's jobs in detail.
 type JobList struct {
 	Summary
-	Jobs  []ListedJob // permanently failed, then running, then waiting jobs, each in time order
+	Jobs  []ListedJob // permanently failed, then running, then open, then waiting jobs, each in time order
 	More  bool        // some jobs are not listed
 	Ended []JobRun    // recent runs on this station, newest first
 }
@@ -48,16 +48,19 @@ type JobState string
 const (
 	JobFailed  JobState = "failed" // failed permanently
 	JobRunning JobState = "running"
+	JobOpen    JobState = "open" // a long request is waiting for its response, or receiving it
 	JobWaiting JobState = "waiting"
 )
 
 // Rank returns the state's sort order in a listing. Lower ranks come first.
-func (s JobState) Rank() int { return slices.Index([]JobState{JobFailed, JobRunning, JobWaiting}, s) }
+func (s JobState) Rank() int {
+	return slices.Index([]JobState{JobFailed, JobRunning, JobOpen, JobWaiting}, s)
+}
 
 // ListedJob is a job as shown to operators.
 type ListedJob struct {
 	State   JobState
-	Key     string // see jobs.Job.RunKey
+	Key     string // as in JobRun
 	Name    string
 	Action  string          // the function that the job calls, or the request or email that it sends
 	Due     time.Time       // when the job is due, or when it failed permanently
@@ -65,6 +68,8 @@ type ListedJob struct {
 	Error   string          // error from the last attempt or scheduled run
 	Payload json.RawMessage // omitted if larger than shortPayload
 	Queued  int             // the number of messages that the job has yet to deliver
+
+	standIn bool
 }
 
 // JobRun is one run of a job.

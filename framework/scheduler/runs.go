@@ -166,7 +166,7 @@ func (r *run) isFinishing() bool { return !r.delivers && time.Since(r.Started) <
 func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
-	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return one.sends && one.Key == j.RunKey() })
+	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return one.sends && one.Key == j.ID })
 }
 
 // Await waits until a run that has the given key, and that started after since, finishes. ended is false if ctx is done first.

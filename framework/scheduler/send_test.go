@@ -117,6 +117,7 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 			Store:           store,
 			IsHome:          func(id.Object) bool { return true },
 			Outgoing:        sender,
+			Courier:         &scheduler.Courier{Kernel: d},
 			RunningJobsFile: filepath.Join(t.TempDir(), "running"),
 			Log:             log,
 			Grace:           time.Second,

@@ -7,37 +7,44 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+// The limits on concurrent batches of messages from this station.
 const (
-	maxBatches         = 256 // concurrent batches of messages from this station
-	maxReceiverBatches = 8   // concurrent batches from this station to one receiver
+	maxReceiverBatches = 8   // to one receiver
+	maxTenantBatches   = 64  // to a tenant's instances of one script
+	maxScriptBatches   = 256 // to one script and its instances
 )
 
 // batchSlots limits the concurrent batches of messages. Batches wait for their receiver in order of arrival and hold no other slot
-// meanwhile, so a slow receiver with many senders delays only its own messages, and its mailbox keeps room for visitors.
+// meanwhile, so a slow receiver with many senders delays only its own messages, and its mailbox keeps room for visitors. The same
+// goes for tenants and scripts.
 type batchSlots struct {
-	all chan struct{} // semaphore for maxBatches
-
-	mu        sync.Mutex
-	receivers map[id.Object]*receiverSlots
+	mu     sync.Mutex
+	groups map[batchGroup]*groupSlots
 }
 
-type receiverSlots struct {
-	running chan struct{} // semaphore for maxReceiverBatches
+// batchGroup identifies the receivers that share a limit.
+type batchGroup struct {
+	holder
+	limit int
+}
+
+type groupSlots struct {
+	running chan struct{} // semaphore for the limit
 	batches int           // running and waiting; guarded by batchSlots.mu
 }
 
-func newBatchSlots() *batchSlots {
-	return &batchSlots{all: make(chan struct{}, maxBatches), receivers: map[id.Object]*receiverSlots{}}
-}
+func newBatchSlots() *batchSlots { return &batchSlots{groups: map[batchGroup]*groupSlots{}} }
 
 // run waits for a slot and then calls work. It does not call work if ctx ends first.
 func (b *batchSlots) run(ctx context.Context, receiver id.Object, work func()) {
-	r := b.enter(receiver)
-	defer b.leave(receiver, r)
-	for _, semaphore := range []chan struct{}{r.running, b.all} {
+	script, tenant := holdersOf(receiver)
+	groups := []batchGroup{{holder{tenant: receiver}, maxReceiverBatches}, {tenant, maxTenantBatches}, {script, maxScriptBatches}}
+	for _, group := range groups {
+		g := b.enter(group)
+		defer b.leave(group, g)
 		select {
-		case semaphore <- struct{}{}:
-			defer func() { <-semaphore }()
+		case g.running <- struct{}{}:
+			defer func() { <-g.running }()
 		case <-ctx.Done():
 			return
 		}
@@ -45,23 +52,23 @@ func (b *batchSlots) run(ctx context.Context, receiver id.Object, work func()) {
 	work()
 }
 
-func (b *batchSlots) enter(receiver id.Object) *receiverSlots {
+func (b *batchSlots) enter(group batchGroup) *groupSlots {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r := b.receivers[receiver]
-	if r == nil {
-		r = &receiverSlots{running: make(chan struct{}, maxReceiverBatches)}
-		b.receivers[receiver] = r
+	g := b.groups[group]
+	if g == nil {
+		g = &groupSlots{running: make(chan struct{}, group.limit)}
+		b.groups[group] = g
 	}
-	r.batches++
-	return r
+	g.batches++
+	return g
 }
 
-func (b *batchSlots) leave(receiver id.Object, r *receiverSlots) {
+func (b *batchSlots) leave(group batchGroup, g *groupSlots) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	r.batches--
-	if r.batches == 0 {
-		delete(b.receivers, receiver)
+	g.batches--
+	if g.batches == 0 {
+		delete(b.groups, group)
 	}
 }

@@ -17,22 +17,24 @@ import (
 
 // memoryBudget divides the memory that a station may use. All sizes are in bytes.
 type memoryBudget struct {
-	heap   int64 // Go's memory limit in the station's own process
-	plugin int64 // Go's memory limit in each plugin
-	warm   int   // the part of heap for warm objects
+	heap     int64 // Go's memory limit in the station's own process
+	plugin   int64 // Go's memory limit in each plugin
+	warm     int   // the part of heap for warm objects
+	requests int64 // the part of heap for long requests
 }
 
 // divideMemory returns the budget for the given total. goLimit is the value of GOMEMLIMIT, or math.MaxInt64. With three plugins, an eighth
 // of the total remains for the operating system.
 func divideMemory(total, goLimit int64, limits *config.Limits) memoryBudget {
 	b := memoryBudget{heap: total / 2, plugin: total / 8, warm: limits.Kernel.Warm}
+	b.requests = min(b.heap, goLimit) / 4
 	if !limits.WarmNamed {
 		b.warm = int(min(b.heap, goLimit) / 2)
 	}
 	return b
 }
 
-// fitMemory sets this process's memory limit and the budget for warm objects. It returns the memory limit for each plugin.
+// fitMemory sets this process's memory limit and the budgets within it. It returns the memory limit for each plugin.
 func fitMemory(ctx context.Context, c *Config) (plugin int64) {
 	total, err := availableMemory(ctx)
 	if err != nil {
@@ -45,7 +47,7 @@ func fitMemory(ctx context.Context, c *Config) (plugin int64) {
 	}
 	b := divideMemory(total, goLimit, &c.Limits)
 	heap.SetLimit(b.heap)
-	c.Limits.Kernel.Warm = b.warm
+	c.Limits.Kernel.Warm, c.requestMemory = b.warm, b.requests
 	return b.plugin
 }
 

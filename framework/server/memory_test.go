@@ -14,10 +14,10 @@ func TestDivideMemory(t *testing.T) {
 		named          bool
 		want           memoryBudget
 	}{
-		{"small machine", 512 << 20, math.MaxInt64, false, memoryBudget{heap: 256 << 20, plugin: 64 << 20, warm: 128 << 20}},
-		{"larger machine", 4 << 30, math.MaxInt64, false, memoryBudget{heap: 2 << 30, plugin: 512 << 20, warm: 1 << 30}},
-		{"GOMEMLIMIT", 4 << 30, 100 << 20, false, memoryBudget{heap: 2 << 30, plugin: 512 << 20, warm: 50 << 20}},
-		{"warm_memory", 512 << 20, 100 << 20, true, memoryBudget{heap: 256 << 20, plugin: 64 << 20, warm: 512 << 20}},
+		{"small machine", 512 << 20, math.MaxInt64, false, memoryBudget{256 << 20, 64 << 20, 128 << 20, 64 << 20}},
+		{"larger machine", 4 << 30, math.MaxInt64, false, memoryBudget{2 << 30, 512 << 20, 1 << 30, 512 << 20}},
+		{"GOMEMLIMIT", 4 << 30, 100 << 20, false, memoryBudget{2 << 30, 512 << 20, 50 << 20, 25 << 20}},
+		{"warm_memory", 512 << 20, 100 << 20, true, memoryBudget{256 << 20, 64 << 20, 512 << 20, 25 << 20}},
 	} {
 		limits := config.DefaultLimits()
 		limits.WarmNamed = c.named

@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
@@ -37,7 +38,7 @@ const maxLogPart = 128 << 20
 
 // rewriter modifies an archive while it is being streamed to storage. It edits the metadata of each version. If storage is going to
 // renumber the versions, the rewriter also updates the version numbers in the history and the log. Invalid lines are passed through for the
-// validator to report.
+// validator to report. It also ends long requests; see jobs.AfterRestore.
 type rewriter struct {
 	edit     func(*storage.Version)
 	after    archive.After         // zero if the versions keep their numbers
@@ -149,6 +150,7 @@ func (w *rewriter) copyVersions(content io.Reader) error {
 	if w.after != (archive.After{}) {
 		editLines(w.state, text.StateColumns, w.editChange)
 	}
+	editLines(w.state, text.StateColumns, editJob)
 	for _, note := range w.notes {
 		w.state = withNote(w.state, note)
 	}
@@ -227,6 +229,15 @@ func (w *rewriter) editChange(cols [][]byte, how text.Verdict) []byte {
 		c.Value, ok = history.Renumber(c.Key, c.Value, w.renumber)
 	}
 	if !ok {
+		return nil
+	}
+	return text.AppendChange(nil, &c)
+}
+
+func editJob(cols [][]byte, how text.Verdict) []byte {
+	c, ok := text.ParseChange(cols, how)
+	c.Value = jobs.AfterRestore(c.Key, c.Value)
+	if !ok || c.Value == nil {
 		return nil
 	}
 	return text.AppendChange(nil, &c)

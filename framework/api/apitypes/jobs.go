@@ -37,7 +37,7 @@ type JobList struct {
 // Job is a job or a schedule.
 type Job struct {
 	Name     string `json:"name"`
-	State    string `json:"state"`            // failed, running or waiting
+	State    string `json:"state"`            // failed, running, open (a long request) or waiting
 	Action   string `json:"action"`           // the function that the job calls, or a description of what the job sends
 	Due      Time   `json:"due"`              // for a failed job, when it failed permanently
 	Failures int    `json:"failures"`         // failed attempts; for a schedule, consecutive failed runs

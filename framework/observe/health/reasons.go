@@ -212,14 +212,18 @@ func MessagesReason(object id.Object, job string, length int, gaveUp bool) Reaso
 }
 
 // LateReasons reports a problem if a due job, or its first message, has waited for more than a minute. For an instance, the problem is
-// that of its script.
-func LateReasons(object id.Object, waited time.Duration) []Reason {
+// that of its script. held means that the job waits for a slot.
+func LateReasons(object id.Object, waited time.Duration, held bool) []Reason {
 	if waited <= time.Minute {
 		return nil
 	}
+	problem := fmt.Sprintf("Jobs or messages of %s are %s behind.", object, Duration(waited))
+	if held {
+		problem += fmt.Sprintf(" Slow jobs or requests of %s have used up their share of the station's slots.", object.Script())
+	}
 	return []Reason{{
 		Kind: ReasonLate, Grade: Warning, Object: object.Script(), Since: time.Now().Add(-waited), Weight: uint64(waited.Seconds()),
-		Problem: fmt.Sprintf("Jobs or messages of %s are %s behind.", object, Duration(waited)),
+		Problem: problem,
 		Advice:  fmt.Sprintf("Run \"station jobs ls %s\" to see what is waiting.", object),
 	}}
 }

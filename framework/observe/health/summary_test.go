@@ -172,10 +172,10 @@ func TestDuration(t *testing.T) {
 }
 
 func TestLateReasons(t *testing.T) {
-	if all := LateReasons("cart:ada", time.Minute); len(all) > 0 {
+	if all := LateReasons("cart:ada", time.Minute, false); len(all) > 0 {
 		t.Errorf("after a minute: %+v", all)
 	}
-	s := Summarize(LateReasons("cart:ada", 90*time.Second))
+	s := Summarize(LateReasons("cart:ada", 90*time.Second, false))
 	if s.Grade != Warning || s.Sentence != "Jobs or messages of cart are late." || !strings.Contains(s.Reasons[0].Advice, "ls cart:ada") {
 		t.Errorf("after 90 seconds: %+v", s)
 	}

@@ -48,6 +48,7 @@ func (s *station) Advance(d time.Duration) error {
 func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error {
 	mock, jobs := &sender{station: s}, scheduler.New()
 	jobs.Unthrottled = true
+	jobs.Simulate = func(l *scheduler.LongRequest) { s.openStream(l, mock.Do(ctx, l.Request)) }
 	jobs.Options = scheduler.Options{
 		Queue: scheduler.Queue{Kernel: s.kernel}, Store: s.store, Outgoing: mock, Log: s.kernel.Log,
 		Courier: &scheduler.Courier{Kernel: s.kernel, Instances: s.instances},
@@ -56,7 +57,11 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 	err := s.kernel.UpdateJobs(ctx, s.call.Object, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })
 	for last := uint64(until.UnixMicro()); err == nil; {
 		object, due := s.firstDue()
-		if object == "" || due > last {
+		streams := len(s.streams) > 0 && (object == "" || s.streams[0].due <= due)
+		if streams {
+			due = s.streams[0].due
+		}
+		if due == 0 || due > last {
 			break
 		}
 		began, scripted := time.Now(), s.scripted
@@ -65,17 +70,29 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 		if at.After(s.keyTime) {
 			s.keyTime = slices.MinFunc([]time.Time{at, keysUntil}, time.Time.Compare)
 		}
-		j, some, refused := jobs.RunNext(ctx, object)
-		if !some && s.due[object] == due { // a key expires after keysUntil, but a job may still be due by until
-			s.due[object] = max(last, due+1)
-		}
-		if j != nil && j.Sends() && j.Send != nil && s.failure == nil {
-			if next := j.WithResponse(s.stopped, mock.response); next != nil && next.GaveUp {
-				return errs.New(errs.Script, "", "the request to %s failed: %s", j.Send.URL, next.Error)
-			}
+		var refused error
+		if streams {
+			s.stepStream()
+		} else {
+			refused = s.runJob(ctx, jobs, mock, object, last)
 		}
 		if err = cmp.Or(s.failure, refused, s.settle()); err == nil {
 			err = s.test.Script.AfterJob(time.Since(began) - (s.scripted - scripted))
+		}
+	}
+	return err
+}
+
+// runJob does an object's next due work. last is the time at which Advance ends, in Unix microseconds.
+func (s *station) runJob(ctx context.Context, jobs *scheduler.Scheduler, mock *sender, object id.Object, last uint64) error {
+	due := s.due[object]
+	j, some, err := jobs.RunNext(ctx, object)
+	if !some && s.due[object] == due { // a key expires after the time for keys, but a job may still be due by last
+		s.due[object] = max(last, due+1)
+	}
+	if j != nil && j.Sends() && j.Send != nil {
+		if next := j.WithResponse(s.stopped, mock.response); next != nil && next.GaveUp {
+			return errs.New(errs.Script, "", "the request to %s failed: %s", j.Send.URL, next.Error)
 		}
 	}
 	return err

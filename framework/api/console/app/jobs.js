@@ -45,7 +45,7 @@ const Due = ({ t }) => html`<time datetime=${t} title=${new Date(t).toLocaleStri
 // titleOf returns a job's name, or its action if the name was generated.
 const titleOf = ({ name, action }) => (isGeneratedID(name) ? action : name);
 
-const tones = { failed: 'err', running: 'ok', waiting: '' };
+const tones = { failed: 'err', running: 'ok', open: 'ok', waiting: '' };
 
 function Job({ id, job, isSchedule }) {
   const { name, action, state, due, failures, error, payload, queued_messages: queued } = job;
@@ -68,12 +68,13 @@ function Job({ id, job, isSchedule }) {
       <td><span class=${tones[state]}>${isFailed ? 'failed permanently' : state}</span></td>
       <td>${state === 'waiting' && html`<${Due} t=${due} />`}</td>
       <td class="fill">
+        ${state === 'open' && title !== action && action}
         ${queued && `${count(queued, 'message')} queued `}
         ${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutLocation(error)}
       </td>
       <td class="act">
         <div class="row end" hidden=${!can('write')}>
-          ${can('deploy') && !queued && html`<button onClick=${() => tryJob(id, name)}>Try</button>`}
+          ${can('deploy') && !queued && state !== 'open' && html`<button onClick=${() => tryJob(id, name)}>Try</button>`}
           ${isFailed && html`<button onClick=${once(() => manageJob(id, 'retry', name))}>Retry</button>`}
           ${state === 'waiting' && html`<button onClick=${once(() => manageJob(id, 'run', name))}>Run now</button>`}
           ${state !== 'running' && !isSchedule && !queued && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
@@ -135,7 +136,7 @@ function List({ id, schedules }) {
   }, [jobs]);
   hadFocus.current = !!box.current?.contains(document.activeElement);
   if (!jobs) return error ? html`<${Failure} error=${error} />` : html`<${Loading} />`;
-  const order = { failed: 0, running: 1, waiting: 2 };
+  const order = { failed: 0, running: 1, open: 1, waiting: 2 };
   const sorted = [...jobs.jobs].sort((a, b) => order[a.state] - order[b.state] || (a.due < b.due ? -1 : 1));
   const part = (title, isSchedule) => {
     const list = sorted.filter(job => schedules.includes(job.name) === isSchedule);
