@@ -179,4 +179,7 @@ func TestLateReasons(t *testing.T) {
 	if s.Grade != Warning || s.Sentence != "Jobs or messages of cart are late." || !strings.Contains(s.Reasons[0].Advice, "ls cart:ada") {
 		t.Errorf("after 90 seconds: %+v", s)
 	}
+	if all := LateReasons("cart:ada", 90*time.Second, true); !strings.Contains(all[0].Problem, "of cart have used up their share") {
+		t.Errorf("while waiting for a slot: %+v", all)
+	}
 }

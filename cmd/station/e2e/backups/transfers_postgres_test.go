@@ -14,9 +14,33 @@ func TestTransfersOnPostgres(t *testing.T) { checkTransfers(t, threeOnPostgres(t
 
 func TestCustomerOnPostgres(t *testing.T) { checkCustomer(t, threeOnPostgres(t)) }
 
-func threeOnPostgres(t *testing.T) *stationtest.Cluster {
+func TestLongRequestsOnPostgres(t *testing.T) {
+	t.Parallel()
+	c := threeOnPostgres(t, allowLoopback)
+	p := newProvider(t, c)
+	checkRestore(t, p)
+	var all []*chat
+	for range 30 { // each station is almost certainly the home of some
+		all = append(all, p.open(t))
+	}
+	c.Members[0].Kill()
+	for _, a := range all {
+		close(a.end)
+	}
+	interrupted := 0
+	for _, a := range all {
+		if a.awaitDone("200|interrupted", 1) != "200" {
+			interrupted++
+		}
+	}
+	if interrupted == 0 {
+		t.Error("no request was interrupted")
+	}
+}
+
+func threeOnPostgres(t *testing.T, env ...string) *stationtest.Cluster {
 	config := stationtest.PostgresFlags(t, pgtest.Database(t))
-	c := &stationtest.Cluster{T: t, Client: stationtest.NewClient(t), Flags: func(m *stationtest.Member) []string {
+	c := &stationtest.Cluster{T: t, Client: stationtest.NewClient(t), Env: env, Flags: func(m *stationtest.Member) []string {
 		return append([]string{"--station-id", m.ID, "--data", filepath.Join(m.Dir, "data"), "--cluster-listen", m.Address}, config...)
 	}}
 	for range 3 {

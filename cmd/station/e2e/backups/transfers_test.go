@@ -34,8 +34,8 @@ func newBank(c *stationtest.Cluster, accounts []string) *stationtest.Bank {
 }
 
 // standalone returns a "cluster" of one empty station.
-func standalone(t *testing.T) *stationtest.Cluster {
-	c := &stationtest.Cluster{T: t, Client: stationtest.NewClient(t), Flags: func(*stationtest.Member) []string { return nil }}
+func standalone(t *testing.T, env ...string) *stationtest.Cluster {
+	c := &stationtest.Cluster{T: t, Client: stationtest.NewClient(t), Env: env, Flags: func(*stationtest.Member) []string { return nil }}
 	c.NewDir = func() string {
 		dir := t.TempDir()
 		must(t, os.Mkdir(filepath.Join(dir, "scripts"), 0o700)) // otherwise, the station serves the bundled scripts

@@ -1,0 +1,91 @@
+package outgoing
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"unicode/utf8"
+)
+
+const eventStream = "text/event-stream"
+
+func itemsOf(r io.Reader, contentType string) (items []Item, err error) {
+	err = ReadItems(r, contentType, func(item Item) { items = append(items, item) })
+	return items, err
+}
+
+var eventCases = map[string][]Item{
+	"data: a\n\ndata: b\r\n\r\ndata: c\r\rdata: d\r\n\n":                 {{"", "a"}, {"", "b"}, {"", "c"}, {"", "d"}},
+	"data: a\r\ndata:b\rdata:  c\ndata\n\n":                              {{"", "a\nb\n c\n"}},
+	"event: x\ndata: a: b\n\ndata:\n\n":                                  {{"x", "a: b"}, {"", ""}},
+	": ping\n\nevent: x\n\nid: 1\nretry: 5\n\nData: a\ndata: b\n: c\n\n": {{"", "b"}},
+	"\uFEFFdata: a\n\n\uFEFFdata: b\n\n":                                 {{"", "a"}},
+	"data: ä\u2028\u0085\xff\n\n":                                        {{"", "ä\u2028\u0085\uFFFD"}},
+	"data: [DONE]":                                                       {{"", "[DONE]"}},
+	"":                                                                   nil,
+}
+
+func TestReadItems(t *testing.T) {
+	for body, want := range eventCases {
+		got, err := itemsOf(iotest.OneByteReader(strings.NewReader(body)), "Text/Event-Stream; charset=utf-8")
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("%q: got %q (%v), want %q", body, got, err, want)
+		}
+	}
+	got, err := itemsOf(strings.NewReader("{}\r\n\n: a\nb"), "application/x-ndjson")
+	if err != nil || !slices.Equal(got, []Item{{"", "{}"}, {"", ": a"}, {"", "b"}}) {
+		t.Errorf("lines: got %q (%v)", got, err)
+	}
+	for _, body := range []string{"data: a\r\r", "data: a\n\ndata: b\n"} {
+		got, err := itemsOf(io.MultiReader(strings.NewReader(body), iotest.ErrReader(io.ErrUnexpectedEOF)), eventStream)
+		if err == nil || len(got) != 1 {
+			t.Errorf("a stream that breaks after %q: got %q (%v)", body, got, err)
+		}
+	}
+	for part, fits := range map[string]bool{"aaaa": false, "data: abc\n": false, ": ping\n": true} {
+		if _, err := itemsOf(strings.NewReader(strings.Repeat(part, maxItem/3)), eventStream); (err == nil) != fits {
+			t.Errorf("many times %q: %v", part, err)
+		}
+	}
+}
+
+// FuzzReadItems checks that the events do not depend on the line endings, and survive being written and parsed again.
+func FuzzReadItems(f *testing.F) {
+	for body := range eventCases {
+		f.Add(body)
+	}
+	f.Fuzz(func(t *testing.T, body string) {
+		body = body[:min(len(body), maxItem/4)]
+		want, _ := itemsOf(strings.NewReader(body), eventStream)
+		var written strings.Builder
+		for _, item := range want {
+			fmt.Fprintf(&written, "event: %s\ndata: %s\n\n", item.Event, strings.ReplaceAll(item.Data, "\n", "\ndata: "))
+		}
+		if !utf8.ValidString(written.String()) {
+			t.Errorf("invalid UTF-8 in %q", want)
+		}
+		for _, end := range []string{"\n", "\r", "\r\n"} {
+			for _, text := range []string{body, written.String()} {
+				text = strings.NewReplacer("\r\n", end, "\r", end, "\n", end).Replace(text)
+				got, err := itemsOf(iotest.OneByteReader(strings.NewReader(text)), eventStream)
+				if err != nil || !slices.Equal(got, want) {
+					t.Errorf("%q: got %q (%v), want %q", text, got, err, want)
+				}
+			}
+		}
+	})
+}
+
+// TestLargeItem checks that a stream holds a slot for large bodies only while it reads a large item.
+func TestLargeItem(t *testing.T) {
+	at, c := newTestServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%*s\nb\n", maxItem, "a") }, nil)
+	var held []int
+	r := c.Do(t.Context(), &Request{Method: "GET", URL: Plain(at), Long: true, Stream: func(Item) { held = append(held, len(c.long.large)) }})
+	if r.BodyError != "" || !slices.Equal(held, []int{1, 0}) {
+		t.Errorf("held %v slots: %+v", held, r)
+	}
+}

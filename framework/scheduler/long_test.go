@@ -1,0 +1,94 @@
+package scheduler_test
+
+import (
+	"context"
+	"log/slog"
+	"path"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/scheduler"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// slowServer streams endlessly for /flood, responds to /fetch after five seconds, and otherwise never responds.
+type slowServer struct {
+	fakeMailer
+	items atomic.Int64
+}
+
+func (s *slowServer) Do(ctx context.Context, r *outgoing.Request) outgoing.Response {
+	switch path.Base(r.URL.String()) {
+	case "fetch":
+		time.Sleep(5 * time.Second)
+	case "flood":
+		for ctx.Err() == nil {
+			s.items.Add(1)
+			r.Stream(outgoing.Item{Data: strings.Repeat("a", 1<<10)})
+		}
+	default:
+		<-ctx.Done()
+	}
+	return outgoing.Response{Status: 200}
+}
+
+// TestCancelRunningFunction cancels a long request while its chunk or done function waits for another server.
+func TestCancelRunningFunction(t *testing.T) {
+	for _, path := range []string{"flood", "fetch"} {
+		synctest.Test(t, func(t *testing.T) {
+			server := &slowServer{}
+			a := newFixture(t, `
+function POST() http.send{ url = "https://a.example/`+path+`", name = "model", chunk = "slow", done = "slow" } end
+function slow() http.fetch{ url = "https://a.example/fetch" } state.incr("n") end
+function DELETE() return tostring(schedule.cancel("model")) end
+function GET() return tostring(state.get("n")) end`, server)
+			a.call("POST")
+			time.Sleep(7 * time.Second)
+			before, found := a.call("GET"), a.call("DELETE")
+			if n := server.items.Load(); n > 100 {
+				t.Errorf("%d KiB were read ahead of a slow object", n)
+			}
+			time.Sleep(time.Minute)
+			if after := a.call("GET"); found != "true" || after != before || a.scheduler.Stats().Slots["long_request"].Used > 0 {
+				t.Errorf("%s: found: %s; commits: %s, then %s; %+v", path, found, before, after, a.scheduler.Stats())
+			}
+		})
+	}
+}
+
+// TestWaitingForShare checks that requests that wait for a slot are reported, and delay nothing else of their object.
+func TestWaitingForShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := &slowServer{fakeMailer: fakeMailer{sent: map[string][]string{}}}
+		a := newFixture(t, `
+function POST() for _ = 1, 150 do http.send{ url = "https://a.example/hang", timeout = 3600, done = "GET" } end end
+function PUT() mail.send{ to = "ann@example.com", text = "Hello!" } objects.send("a", "note") end
+function note() state.set("noted", "yes") end
+function GET() return state.get("noted", "no") end`, server)
+		a.scheduler.FitMemory(1 << 20)
+		admin := &scheduler.Admin{
+			Queue: a.Queue, Scheduler: a.scheduler, Store: a.store,
+			InService: func(id.Object) error { return nil },
+			Elsewhere: func(id.Object) id.Station { return "" },
+			HasLeader: func() bool { return true },
+		}
+		go admin.MeasureDelays(t.Context(), slog.Default())
+		a.call("POST")
+		time.Sleep(75500 * time.Millisecond)
+		if got := a.scheduler.Stats().Slots["long_request"]; got != (scheduler.Usage{Slots: 8, Used: 2, Waiting: 1}) {
+			t.Errorf("slots: %+v", got)
+		}
+		if d := admin.Delays(); len(d) != 1 || !d[0].Held || d[0].Waited <= time.Minute {
+			t.Errorf("delays: %+v", d)
+		}
+		a.call("PUT")
+		time.Sleep(50 * time.Millisecond)
+		if noted, sent := a.call("GET"), server.attempts("ann@example.com"); noted != "yes" || len(sent) != 1 {
+			t.Errorf("message: %s; emails: %v", noted, sent)
+		}
+	})
+}
