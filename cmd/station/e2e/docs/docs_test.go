@@ -30,6 +30,7 @@ var selfContained = []string{
 	"docs/how-to/debugging.md",
 	"docs/how-to/libraries.md",
 	"docs/how-to/migrations.md",
+	"docs/how-to/multi-step.md",
 	"docs/how-to/testing.md",
 	"docs/how-to/tokens.md",
 	"docs/how-to/undo.md",

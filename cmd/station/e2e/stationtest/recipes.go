@@ -57,6 +57,7 @@ var WebhookSecrets = map[string]string{
 	"WEBHOOK_SECRET": "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
 	"WAREHOUSE_KEY":  "any",
 	"PAYMENT_KEY":    "any",
+	"MODEL_KEY":      "any",
 }
 
 // DiscordKey is an arbitrary key, because Discord's documentation shows only public keys.
@@ -75,16 +76,16 @@ func LaunchRecipes(t *testing.T) *Station {
 	t.Helper()
 	work, scripts := WorkDir(t)
 	settings := strings.Replace(DeployBlock(t, "hcl", "0.0.0.0:8080"), "0.0.0.0:8080", "127.0.0.1:0", 1)
-	secrets := "" // several recipes set this list
+	lists := map[string]string{} // several recipes set each list
 	for _, b := range CodeBlocks(t, "docs/recipes") {
 		WriteBlock(t, scripts, b)
-		if names, ok := strings.CutPrefix(b.Text, "secrets = ["); ok {
-			secrets += strings.TrimSuffix(names, "]\n") + ", "
+		if list, names, _ := strings.Cut(b.Text, " = ["); list == "secrets" || list == "env" {
+			lists[list] += strings.TrimSuffix(names, "]\n") + ", "
 		} else if b.Language == "hcl" {
 			settings = b.Text + settings
 		}
 	}
-	settings = "secrets = [" + secrets + "]\n" + settings
+	settings = fmt.Sprintf("secrets = [%s]\nenv = [%s]\n%s", lists["secrets"], lists["env"], settings)
 	if err := WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}

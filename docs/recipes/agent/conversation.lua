@@ -1,0 +1,194 @@
+-- scripts/conversation.lua
+object.instances = { max = 100000, expire = 30 * 86400, index = "summary" }
+object.access = "public" -- the assistant's object.before admits only the owner
+
+local openai = require "openai"
+local validate = require "station.validate"
+
+local max_rounds = 8 -- requests to the model for one question
+local max_reply = 50000 -- bytes, so that a reply fits in an event
+local max_conversation = 400000 -- bytes
+
+-- A tool's changes commit together with its result, so it takes effect exactly once.
+local tools = {
+  {
+    name = "list_notes", description = "Lists the saved notes.",
+    run = function() return state.get("notes", json.array()) end,
+  },
+  {
+    name = "save_note", description = "Saves a note.", needs_approval = true,
+    properties = { text = { type = "string" } }, rules = { text = { max = 1000 } },
+    run = function(input)
+      local notes = state.get("notes", {})
+      table.insert(notes, input.text)
+      state.set("notes", notes)
+      return "saved"
+    end,
+  },
+}
+
+local function values(prefix)
+  local all = json.array()
+  for i, key in ipairs(state.keys(prefix)) do all[i] = state.get(key) end
+  return all
+end
+
+local function append(message)
+  state.incr("size", #json.encode(message))
+  state.set(string.format("message:%06d", state.incr("messages")), message)
+  events.publish("chat", { message = message })
+end
+
+-- The turn is the position of the work. Between questions, it has no round. While a tool waits for approval, it has calls.
+local function set_turn(turn)
+  state.set("turn", turn)
+  events.publish("chat", { turn = turn })
+end
+
+-- Removes the parts of the reply that has been arriving, and returns them as one.
+local function take_reply()
+  local reply = openai.join(values("part:"))
+  for _, key in ipairs(state.keys("part:")) do state.delete(key) end
+  state.delete("received")
+  return reply
+end
+
+-- Some models accept only a history in which each question has an answer.
+local function end_turn(text, problem)
+  append{ role = "assistant", content = text ~= "" and text or "(No answer.)" }
+  set_turn{ problem = problem }
+end
+
+local function ask(round)
+  if round > max_rounds then return end_turn("", "The assistant used too many tools.") end
+  if state.get("size") > max_conversation then return end_turn("", "This conversation is full. Please start a new one.") end
+  local request = openai.request(values("message:"), tools)
+  request.name, request.chunk, request.done = "model", "received", "answered"
+  http.send(request)
+  set_turn{ round = round }
+end
+
+local function append_result(call, result)
+  append{ role = "tool", tool_call_id = call.id, content = json.encode(result) }
+end
+
+-- Returns the tool that a call names, and its input. The model's output is as untrusted as a visitor's.
+local function check(call)
+  for _, tool in ipairs(tools) do
+    if tool.name == call["function"].name then
+      local input, _, problem = validate(json.decode(call["function"].arguments), tool.rules or {})
+      return input and tool, input or problem
+    end
+  end
+  return nil, "There is no such tool."
+end
+
+-- Runs the calls in order, stops at one that needs a decision, and finally asks the model again.
+local function run_tools(turn, approved)
+  while turn.calls[1] do
+    local tool, input = check(turn.calls[1])
+    if tool and tool.needs_approval and approved == nil then
+      turn.approval = { number = state.get("messages"), tool = tool.name, input = input }
+      return set_turn(turn)
+    end
+    local call = table.remove(turn.calls, 1)
+    if not tool then
+      append_result(call, input)
+    elseif approved == false then
+      append_result(call, "refused by the user")
+    else
+      append_result(call, tool.run(input))
+    end
+    approved = nil
+  end
+  ask(turn.round + 1)
+end
+
+-- Stores each batch under its own key, so that nothing is written twice. The TTL keeps the parts out of the history.
+function received(batch)
+  local parts = {}
+  for i, item in ipairs(batch) do parts[i] = openai.part(item) end
+  local part = openai.join(parts)
+  if part.text == "" and not part.calls[1] and not part.finish then return end
+  local size = state.incr("received", #json.encode(part.text) + #json.encode(part.calls), { ttl = 86400 })
+  assert(size <= max_reply, "the reply is too long")
+  state.set(string.format("part:%06d", size), part, { ttl = 86400 })
+  events.publish("chat", { text = part.text })
+end
+
+function answered(response)
+  local reply = take_reply()
+  if response.status and response.status >= 300 then
+    end_turn("", "The model is not available. Please try again later.") -- the log has the reason
+  elseif not reply.finish or reply.finish == "length" then
+    end_turn(reply.text, "The answer was interrupted.")
+  elseif reply.calls[1] then
+    local message = openai.message(reply)
+    append(message)
+    run_tools{ round = state.get("turn").round, calls = message.tool_calls }
+  else
+    end_turn(reply.text)
+  end
+end
+
+-- The start value and the later events have no gap and no overlap, so a page can reload at any time.
+route("GET /events", function()
+  return events.subscribe("chat", { messages = values("message:"), text = openai.join(values("part:")).text, turn = state.get("turn", {}) })
+end)
+
+function POST(request, call)
+  local question, _, problem = validate(request, { text = { max = 8000, trim = true, label = "Your message" } })
+  if not question then fail(422, "bad_question", problem) end
+  if state.get("turn", {}).round then fail(409, "busy", "Please wait for the answer, or stop it.") end
+  local summary = state.get("summary", { title = question.text:sub(1, (utf8.offset(question.text, 61) or 0) - 1) })
+  summary.asked = time.now()
+  state.set("summary", summary)
+  append{ role = "user", content = question.text }
+  ask(1)
+  return { title = summary.title, left = call.questions_left }, 202
+end
+
+-- A decision names its approval, so that a double click cannot approve the next call.
+route("PUT /approvals/{number}", function(request)
+  local turn = state.get("turn", {})
+  if not turn.approval or turn.approval.number ~= tonumber(request.number) then fail(409, "decided", "This is already decided.") end
+  run_tools(turn, request.approved == true)
+end)
+
+-- Stops the turn, and keeps the text so far.
+route("DELETE /turn", function()
+  local turn = state.get("turn", {})
+  if not turn.round then return end
+  schedule.cancel("model")
+  for _, call in ipairs(turn.calls or {}) do append_result(call, "canceled by the user") end
+  end_turn(take_reply().text)
+end)
+
+local function delta(fields, finish) return { choices = { { delta = fields, finish_reason = finish } } } end
+
+function test_a_tool_waits_for_approval()
+  test.answer(function(request)
+    if #request.json.messages > 1 then return { stream = { delta({ content = "Saved." }, "stop"), "[DONE]" } } end
+    return { stream = {
+      delta{ tool_calls = { { index = 0, id = "a", ["function"] = { name = "save_note", arguments = '{"text":' } } } },
+      delta({ tool_calls = { { index = 0, ["function"] = { arguments = '"milk"}' } } } }, "tool_calls"),
+    } }
+  end)
+  test.request("POST /", { json = { text = "Remember the milk." } })
+  test.advance(10)
+  assert(not state.get("notes"))
+  assert(test.request("PUT /approvals/2", { json = { approved = true } }).status == 204)
+  assert(test.request("PUT /approvals/2", { json = { approved = true } }).status == 409)
+  test.advance(10)
+  assert(state.get("notes")[1] == "milk" and values("message:")[4].content == "Saved.")
+end
+
+function test_reload_and_stop_in_the_middle()
+  test.answer(function() return { stream = { delta{ content = "One " }, delta{ content = "two " }, delta{ content = "three" } } } end)
+  test.request("POST /", { json = { text = "Count." } })
+  test.advance(2)
+  assert(test.connect("/events").start.text == "One two ")
+  test.request("DELETE /turn")
+  test.advance(10)
+  assert(#values("message:") == 2 and values("message:")[2].content == "One two ")
+end

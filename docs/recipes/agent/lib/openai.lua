@@ -1,0 +1,73 @@
+-- scripts/lib/openai.lua
+-- A client for the streaming Chat Completions API of OpenAI and compatible servers.
+local openai = {}
+
+local url = (env.get("MODEL_URL") or "https://api.openai.com/v1") .. "/chat/completions"
+local model = env.get("MODEL") or "gpt-4o-mini"
+local key = env.secret("MODEL_KEY") -- a local server may need none
+
+-- Returns the options for http.send, without chunk and done.
+function openai.request(messages, tools)
+  local offered = {}
+  for i, tool in ipairs(tools) do
+    local parameters = { type = "object", properties = tool.properties or {} }
+    offered[i] = { type = "function", ["function"] = { name = tool.name, description = tool.description, parameters = parameters } }
+  end
+  return {
+    url = url, headers = { Authorization = key and "Bearer " .. key },
+    json = { model = model, stream = true, messages = messages, tools = offered },
+  }
+end
+
+-- Follows a path of keys. Servers send null or "" for a missing field, and both count as true in Lua.
+local function field(value, name, ...)
+  if value == json.null or value == "" then return nil end
+  if value == nil or name == nil then return value end
+  return field(value[name], ...)
+end
+
+-- Returns the part of a reply that one event holds, as { text, calls, finish }.
+function openai.part(item)
+  if field(item.json, "error") then error("the model reported an error") end -- its message might quote the key
+  local choice = field(item.json, "choices", 1)
+  local part = { text = field(choice, "delta", "content") or "", calls = {}, finish = field(choice, "finish_reason") }
+  for i, call in ipairs(field(choice, "delta", "tool_calls") or {}) do
+    part.calls[i] = {
+      index = field(call, "index"), id = field(call, "id"),
+      name = field(call, "function", "name"), arguments = field(call, "function", "arguments") or "",
+    }
+  end
+  return part
+end
+
+-- Joins parts into one. A fragment of a tool call continues the last call with its ID or, if it has none, its index.
+function openai.join(parts)
+  local text, calls, finish = {}, {}, nil
+  for i, part in ipairs(parts) do
+    text[i], finish = part.text, part.finish or finish
+    for _, fragment in ipairs(part.calls) do
+      local by, call = fragment.id and "id" or "index", nil
+      for _, earlier in ipairs(calls) do
+        if earlier[by] == fragment[by] then call = earlier end
+      end
+      if call then
+        call.name, call.arguments = call.name or fragment.name, call.arguments .. fragment.arguments
+      else
+        table.insert(calls, fragment)
+      end
+    end
+  end
+  return { text = table.concat(text), calls = calls, finish = finish }
+end
+
+-- Returns the message for a complete reply. Servers refuse a history with arguments that are not JSON.
+function openai.message(reply)
+  local message = { role = "assistant", content = reply.text, tool_calls = reply.calls[1] and {} }
+  for i, call in ipairs(reply.calls) do
+    local arguments = json.decode(call.arguments) and call.arguments or "{}"
+    message.tool_calls[i] = { id = call.id, type = "function", ["function"] = { name = call.name, arguments = arguments } }
+  end
+  return message
+end
+
+return openai
