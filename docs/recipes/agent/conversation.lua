@@ -6,10 +6,10 @@ local openai = require "openai"
 local validate = require "station.validate"
 
 local max_rounds = 8 -- requests to the model for one question
-local max_reply = 50000 -- bytes, so that a reply fits in an event
+local max_message = 50000 -- bytes, so that a reply or a tool's result fits in an event
 local max_conversation = 400000 -- bytes
 
--- A tool's changes commit together with its result, so it takes effect exactly once.
+-- A tool's changes commit together with its result, so it takes effect exactly once. It reports a problem by returning it.
 local tools = {
   {
     name = "list_notes", description = "Lists the saved notes.",
@@ -59,9 +59,13 @@ local function end_turn(text, problem)
   set_turn{ problem = problem }
 end
 
+local function is_full()
+  return state.get("size", 0) > max_conversation
+end
+
 local function ask(round)
   if round > max_rounds then return end_turn("", "The assistant used too many tools.") end
-  if state.get("size") > max_conversation then return end_turn("", "This conversation is full. Please start a new one.") end
+  if round > 1 and is_full() then return end_turn("", "This conversation is full. Please start a new one.") end
   local request = openai.request(values("message:"), tools)
   request.name, request.chunk, request.done = "model", "received", "answered"
   http.send(request)
@@ -69,7 +73,8 @@ local function ask(round)
 end
 
 local function append_result(call, result)
-  append{ role = "tool", tool_call_id = call.id, content = json.encode(result) }
+  local content = json.encode(result)
+  append{ role = "tool", tool_call_id = call.id, content = #json.encode(content) <= max_message and content or "The result is too long." }
 end
 
 -- Returns the tool that a call names, and its input. The model's output is as untrusted as a visitor's.
@@ -88,7 +93,7 @@ local function run_tools(turn, approved)
   while turn.calls[1] do
     local tool, input = check(turn.calls[1])
     if tool and tool.needs_approval and approved == nil then
-      turn.approval = { number = state.get("messages"), tool = tool.name, input = input }
+      turn.approval = { id = crypto.uuid(), tool = tool.name, input = input }
       return set_turn(turn)
     end
     local call = table.remove(turn.calls, 1)
@@ -109,18 +114,20 @@ function received(batch)
   local parts = {}
   for i, item in ipairs(batch) do parts[i] = openai.part(item) end
   local part = openai.join(parts)
-  if part.text == "" and not part.calls[1] and not part.finish then return end
+  if part.text == "" and not part.calls[1] and not part.complete then return end
   local size = state.incr("received", #json.encode(part.text) + #json.encode(part.calls), { ttl = 86400 })
-  assert(size <= max_reply, "the reply is too long")
+  assert(size <= max_message, "the reply is too long")
   state.set(string.format("part:%06d", size), part, { ttl = 86400 })
   events.publish("chat", { text = part.text })
 end
 
 function answered(response)
   local reply = take_reply()
-  if response.status and response.status >= 300 then
-    end_turn("", "The model is not available. Please try again later.") -- the log has the reason
-  elseif not reply.finish or reply.finish == "length" then
+  if response.status == 400 then -- the log has the reason
+    end_turn("", "The model refused this conversation, which may be too long. Please start a new one.")
+  elseif response.status and response.status >= 300 then
+    end_turn("", "The model is not available. Please try again later.")
+  elseif not reply.complete then
     end_turn(reply.text, "The answer was interrupted.")
   elseif reply.calls[1] then
     local message = openai.message(reply)
@@ -140,6 +147,8 @@ function POST(request, call)
   local question, _, problem = validate(request, { text = { max = 8000, trim = true, label = "Your message" } })
   if not question then fail(422, "bad_question", problem) end
   if state.get("turn", {}).round then fail(409, "busy", "Please wait for the answer, or stop it.") end
+  if is_full() then fail(409, "full", "This conversation is full. Please start a new one.") end
+  take_reply() -- an undo can leave parts behind
   local summary = state.get("summary", { title = question.text:sub(1, (utf8.offset(question.text, 61) or 0) - 1) })
   summary.asked = time.now()
   state.set("summary", summary)
@@ -149,9 +158,9 @@ function POST(request, call)
 end
 
 -- A decision names its approval, so that a double click cannot approve the next call.
-route("PUT /approvals/{number}", function(request)
+route("PUT /approvals/{id}", function(request)
   local turn = state.get("turn", {})
-  if not turn.approval or turn.approval.number ~= tonumber(request.number) then fail(409, "decided", "This is already decided.") end
+  if not turn.approval or turn.approval.id ~= request.id then fail(409, "decided", "This is already decided.") end
   run_tools(turn, request.approved == true)
 end)
 
@@ -177,8 +186,9 @@ function test_a_tool_waits_for_approval()
   test.request("POST /", { json = { text = "Remember the milk." } })
   test.advance(10)
   assert(not state.get("notes"))
-  assert(test.request("PUT /approvals/2", { json = { approved = true } }).status == 204)
-  assert(test.request("PUT /approvals/2", { json = { approved = true } }).status == 409)
+  local decide = "PUT /approvals/" .. state.get("turn").approval.id
+  assert(test.request(decide, { json = { approved = true } }).status == 204)
+  assert(test.request(decide, { json = { approved = true } }).status == 409)
   test.advance(10)
   assert(state.get("notes")[1] == "milk" and values("message:")[4].content == "Saved.")
 end

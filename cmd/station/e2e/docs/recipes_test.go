@@ -42,6 +42,7 @@ func TestRecipes(t *testing.T) {
 	t.Run("orders", func(t *testing.T) { checkOrders(t, s) })
 	t.Run("checkout", func(t *testing.T) { checkCheckout(t, s) })
 	t.Run("teams", func(t *testing.T) { checkTeams(t, s) })
+	t.Run("agent", func(t *testing.T) { checkAgent(t, s) })
 	t.Run("news", func(t *testing.T) { checkNews(t, s) })
 	s.Shutdown()
 }
@@ -61,6 +62,14 @@ func checkScriptTests(t *testing.T, s *stationtest.Station) {
 		if r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
 			t.Errorf("the tests of %s failed: %s", name[1], r)
 		}
+	}
+}
+
+// checkAgent adds the tests in testdata/agent_tests.lua to the agent's conversation, and runs them.
+func checkAgent(t *testing.T, s *stationtest.Station) {
+	script := "cat testdata/agent_tests.lua >>$DIR/scripts/conversation.lua && cd $DIR && station test scripts/conversation.lua"
+	if out, err := stationtest.RunCommands(t, s, ".", "DIR="+s.Cmd.Dir+"\n"+script); err != nil || !strings.Contains(out, "9 passed") {
+		t.Errorf("%v: %s", err, out)
 	}
 }
 

@@ -61,8 +61,8 @@ function act(method, path, body) {
   $("textarea").focus() // the button is about to disappear
 }
 
-$("#allow").onclick = () => act("PUT", "/approvals/" + turn.approval.number, { approved: true })
-$("#refuse").onclick = () => act("PUT", "/approvals/" + turn.approval.number, { approved: false })
+$("#allow").onclick = () => act("PUT", "/approvals/" + turn.approval.id, { approved: true })
+$("#refuse").onclick = () => act("PUT", "/approvals/" + turn.approval.id, { approved: false })
 $("#stop").onclick = () => act("DELETE", "/turn")
 
 $("textarea").onkeydown = event => {

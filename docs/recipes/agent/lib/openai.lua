@@ -26,27 +26,35 @@ local function field(value, name, ...)
   return field(value[name], ...)
 end
 
--- Returns the part of a reply that one event holds, as { text, calls, finish }.
+local is_cut_off = { length = true, content_filter = true, error = true } -- by finish reason
+
+-- Returns the part of a reply that one event holds, as { text, calls, complete }.
 function openai.part(item)
-  if field(item.json, "error") then error("the model reported an error") end -- its message might quote the key
+  local problem = field(item.json, "error")
+  if problem then -- its message might quote the key
+    error("the model reported the error " .. tostring(field(problem, "code") or field(problem, "type")))
+  end
   local choice = field(item.json, "choices", 1)
-  local part = { text = field(choice, "delta", "content") or "", calls = {}, finish = field(choice, "finish_reason") }
+  local finish = field(choice, "finish_reason")
+  local part = { text = field(choice, "delta", "content") or "", calls = {}, complete = finish and not is_cut_off[finish] }
   for i, call in ipairs(field(choice, "delta", "tool_calls") or {}) do
+    local arguments = field(call, "function", "arguments") or ""
     part.calls[i] = {
-      index = field(call, "index"), id = field(call, "id"),
-      name = field(call, "function", "name"), arguments = field(call, "function", "arguments") or "",
+      index = field(call, "index"), id = field(call, "id"), name = field(call, "function", "name"),
+      arguments = type(arguments) == "table" and json.encode(arguments) or arguments,
+      extra_content = field(call, "extra_content"), -- Gemini needs it back
     }
   end
   return part
 end
 
--- Joins parts into one. A fragment of a tool call continues the last call with its ID or, if it has none, its index.
+-- Joins parts into one. A fragment of a tool call continues the last call with its ID or, if it has no name, its index.
 function openai.join(parts)
-  local text, calls, finish = {}, {}, nil
+  local text, calls, complete = {}, {}, nil
   for i, part in ipairs(parts) do
-    text[i], finish = part.text, part.finish or finish
+    text[i], complete = part.text, part.complete or complete
     for _, fragment in ipairs(part.calls) do
-      local by, call = fragment.id and "id" or "index", nil
+      local by, call = fragment.name and fragment.id and "id" or "index", nil
       for _, earlier in ipairs(calls) do
         if earlier[by] == fragment[by] then call = earlier end
       end
@@ -57,7 +65,7 @@ function openai.join(parts)
       end
     end
   end
-  return { text = table.concat(text), calls = calls, finish = finish }
+  return { text = table.concat(text), calls = calls, complete = complete }
 end
 
 -- Returns the message for a complete reply. Servers refuse a history with arguments that are not JSON.
@@ -65,7 +73,9 @@ function openai.message(reply)
   local message = { role = "assistant", content = reply.text, tool_calls = reply.calls[1] and {} }
   for i, call in ipairs(reply.calls) do
     local arguments = json.decode(call.arguments) and call.arguments or "{}"
-    message.tool_calls[i] = { id = call.id, type = "function", ["function"] = { name = call.name, arguments = arguments } }
+    message.tool_calls[i] = {
+      id = call.id, type = "function", ["function"] = { name = call.name, arguments = arguments }, extra_content = call.extra_content,
+    }
   end
   return message
 end

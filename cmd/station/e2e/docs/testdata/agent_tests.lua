@@ -1,0 +1,71 @@
+
+-- More tests for conversation.lua, mostly of the ways in which compatible servers differ.
+
+-- Asks a question, to which the model first sends the given events. Returns the messages of the last request.
+local function converse(...)
+  local stream, sent = { ... }, nil
+  test.answer(function(request)
+    local first = not sent
+    sent = request.json.messages
+    return { stream = first and stream or { delta({ content = "Done." }, "stop") } }
+  end)
+  assert(test.request("POST /", { json = { text = "Hello" } }).status == 202)
+  test.advance(60)
+  return sent
+end
+
+local function fragment(index, id, name, arguments)
+  return delta{ tool_calls = { { index = index, id = id, ["function"] = { name = name, arguments = arguments } } } }
+end
+
+local calls_end = delta({}, "tool_calls")
+
+function test_events_without_text()
+  converse({ choices = json.array() }, { choices = { {} } }, delta{ content = json.null }, delta({ content = "Hi" }, "stop"), { usage = {} })
+  assert(values("message:")[2].content == "Hi" and not state.get("turn").problem)
+end
+
+function test_fragments_of_calls()
+  for name, events in pairs{
+    ["a constant index"] = { fragment(0, "a", "list_notes", "{}"), fragment(0, "b", "save_note", '{"text":"x"}'), calls_end },
+    ["no index"] = { fragment(nil, "a", "save_note", '{"text":'), fragment(nil, nil, nil, '"x"}'), calls_end },
+    ["a changing ID"] = { fragment(0, "a", "save_note", '{"text":'), fragment(0, "b", "", '"x"}'), calls_end },
+    ["a repeated name"] = { fragment(0, "a", "save_note", '{"text":'), fragment(0, "a", "save_note", '"x"}'), calls_end },
+    ["decoded arguments"] = { fragment(0, "a", "save_note", { text = "x" }), calls_end },
+  } do
+    converse(unpack(events))
+    assert(state.get("turn").approval.input.text == "x", name)
+    test.request("DELETE /turn")
+  end
+end
+
+function test_sends_back_a_valid_call()
+  local event = fragment(0, "a", "save_note", '{"text":')
+  event.choices[1].delta.tool_calls[1].extra_content = { signature = "s" }
+  local sent = converse(event, calls_end)
+  assert(sent[2].tool_calls[1].extra_content.signature == "s" and sent[2].tool_calls[1]["function"].arguments == "{}")
+  assert(sent[3].content:find("blank"))
+end
+
+function test_cut_off()
+  for _, finish in ipairs{ "length", "content_filter", json.null } do
+    converse(delta({ content = "Half" }, finish), "[DONE]")
+    assert(state.get("turn").problem)
+  end
+end
+
+function test_long_result()
+  state.set("notes", { ("語"):rep(30000) })
+  assert(converse(fragment(0, "a", "list_notes"), calls_end)[3].content == "The result is too long.")
+end
+
+function test_full_conversation()
+  state.set("size", max_conversation + 1)
+  assert(test.request("POST /", { json = { text = "Hello" } }).json.code == "full")
+end
+
+function test_parts_left_by_an_undo()
+  state.set("part:000001", { text = "Old ", calls = {} })
+  converse(delta({ content = "New" }, "stop"))
+  assert(values("message:")[2].content == "New")
+end
