@@ -21,7 +21,7 @@ func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.O
 		if tenant != "" {
 			prefix = instance.MountedPrefix(script, tenant)
 		}
-		err := m.eachStored(ctx, prefix, func(info storage.ObjectInfo) error {
+		err := eachStored(ctx, m.Directory(), prefix, func(info storage.ObjectInfo) error {
 			if owner, _ := info.Object.Tenant(); owner == tenant && instance.Exists(info) {
 				names = append(names, info.Object)
 			}
@@ -63,7 +63,7 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 	}
 	err := check(storage.ObjectInfo{Object: tenant})
 	for _, script := range s.Mounts {
-		err = cmp.Or(err, m.eachStored(ctx, instance.MountedPrefix(script, tenant), check))
+		err = cmp.Or(err, eachStored(ctx, m.Directory(), instance.MountedPrefix(script, tenant), check))
 	}
 	return err
 }
@@ -103,15 +103,15 @@ func (m *Manager) CheckNoOldIDs(ctx context.Context, tenant id.Object) error {
 	}
 	for _, script := range p.Mounts {
 		prefix := instance.Prefix(script) + tenant.Name() + instance.Separator
-		page, err := m.Store.Objects(ctx, storage.ObjectsQuery{Prefix: prefix, Limit: storage.MaxPage})
-		if err != nil {
-			return err
-		}
-		for _, info := range page {
+		err := eachStored(ctx, m.Store, prefix, func(info storage.ObjectInfo) error {
 			if instance.IsOldID(info.Object) && instance.Exists(info) {
 				return errs.New(errs.Conflict, model.OldID,
 					"%q still has an ID of version 0.1. Rename it as \"station health\" shows, or delete it.", info.Object)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
 	}
 	return nil
