@@ -20,7 +20,7 @@ func TestEnvironment(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The host must not be local, because Go never uses a proxy for a local host.
-		if proxy, err := c.short.http.Proxy(httptest.NewRequest("GET", "https://example.com", nil)); proxy != nil || err != nil {
+		if proxy, err := c.short.Proxy(httptest.NewRequest("GET", "https://example.com", nil)); proxy != nil || err != nil {
 			t.Errorf("the proxy is %v, %v", proxy, err)
 		}
 		if response := c.Do(t.Context(), &Request{Method: "GET", URL: Plain(url)}); response.Body.String() != "trusted" {

@@ -23,9 +23,9 @@ type resendCheck struct{}
 // The transport retries in two loops, and each loop needs its own hook:
 //   - The outer loop calls Transport.Proxy before each attempt and stops if that fails. See refuseResend.
 //   - The HTTP/2 loop calls GotConn before each attempt and checks the context before it writes the headers.
-func (p *pool) roundTrip(request *http.Request, once bool) (*http.Response, error) {
+func roundTrip(t *http.Transport, request *http.Request, once bool) (*http.Response, error) {
 	if !once {
-		return p.http.RoundTrip(request)
+		return t.RoundTrip(request)
 	}
 	ctx, cancel := context.WithCancelCause(request.Context()) // Do releases this context by canceling the parent
 	var written atomic.Bool
@@ -40,7 +40,7 @@ func (p *pool) roundTrip(request *http.Request, once bool) (*http.Response, erro
 		WroteHeaders: func() { written.Store(true) },
 		GotConn:      func(httptrace.GotConnInfo) { _ = check() }, // takes effect through the context
 	})
-	response, err := p.http.RoundTrip(request.WithContext(traced))
+	response, err := t.RoundTrip(request.WithContext(traced))
 	if err != nil && errors.Is(context.Cause(ctx), errNotResent) {
 		return nil, errNotResent
 	}

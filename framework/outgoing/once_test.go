@@ -120,7 +120,7 @@ func newHTTP2Server(t *testing.T, respond func(f *http2.Framer, stream uint32) e
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.short.http.TLSClientConfig = s.Client().Transport.(*http.Transport).TLSClientConfig
+	c.short.TLSClientConfig = s.Client().Transport.(*http.Transport).TLSClientConfig
 	t.Cleanup(c.Close)
 	return s.URL, c
 }

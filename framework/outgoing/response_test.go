@@ -96,7 +96,7 @@ func TestStalledBody(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	c.short.http.RegisterProtocol("http", stalledBody{cancel})
+	c.short.RegisterProtocol("http", stalledBody{cancel})
 	got := c.Do(ctx, &Request{Method: "POST", URL: Plain("http://a.example")})
 	if got.Status != http.StatusCreated || got.Failure() != "" || !strings.Contains(got.BodyError, "did not arrive in time") {
 		t.Errorf("%+v", got)

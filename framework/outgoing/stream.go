@@ -8,8 +8,10 @@ import (
 	"strings"
 )
 
-// maxItem is the size limit of an event or a line of a stream, in bytes.
-const maxItem = 1 << 20
+const (
+	maxItem      = 1 << 20 // the size limit of an event or a line of a stream, in bytes
+	streamBuffer = 1 << 10 // small, because thousands of streams can be open
+)
 
 // Item is a server-sent event, or a nonempty line of any other stream. Its strings are valid UTF-8.
 type Item struct {
@@ -29,7 +31,7 @@ func ReadItems(r io.Reader, contentType string, yield func(Item)) error {
 // readItems is like ReadItems, but keeps reserve informed of the number of bytes that it buffers.
 func readItems(r io.Reader, contentType string, yield func(Item), reserve func(size int) error) error {
 	p := itemParser{events: strings.HasPrefix(strings.ToLower(contentType), "text/event-stream"), yield: yield}
-	from := bufio.NewReaderSize(r, 1<<10) // small, because thousands of streams can be open
+	from := bufio.NewReaderSize(r, streamBuffer)
 	var line []byte
 	for previous := byte(0); ; {
 		c, err := from.ReadByte()

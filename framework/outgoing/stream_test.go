@@ -1,6 +1,7 @@
 package outgoing
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -82,9 +83,14 @@ func FuzzReadItems(f *testing.F) {
 
 // TestLargeItem checks that a stream holds a slot for large bodies only while it reads a large item.
 func TestLargeItem(t *testing.T) {
-	at, c := newTestServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%*s\nb\n", maxItem, "a") }, nil)
+	at, c := newTestServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, strings.Repeat("a", maxItem), "\nb\n") }, nil)
 	var held []int
-	r := c.Do(t.Context(), &Request{Method: "GET", URL: Plain(at), Long: true, Stream: func(Item) { held = append(held, len(c.long.large)) }})
+	slots := 0
+	r := c.Do(t.Context(), &Request{
+		Method: "GET", URL: Plain(at), Long: true,
+		Stream: func(Item) { held = append(held, slots) },
+		Large:  func(context.Context) (func(), bool) { slots++; return func() { slots-- }, true },
+	})
 	if r.BodyError != "" || !slices.Equal(held, []int{1, 0}) {
 		t.Errorf("held %v slots: %+v", held, r)
 	}

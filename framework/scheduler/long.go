@@ -19,7 +19,6 @@ import (
 const (
 	standInTime = 15 * time.Second // how far a stand-in is postponed, and therefore how late it runs after a crash
 	renewTime   = 5 * time.Second  // how long before its due time a stand-in is postponed
-	checkTime   = time.Second      // how soon a silent request notices that it was canceled
 
 	// The pause after a batch is chunkPause, or streamPause for each slot that the script holds if that is longer. A script therefore
 	// gets at most 1,000 batches a second.
@@ -64,8 +63,8 @@ func (l *LongRequest) pump(ctx context.Context) (response outgoing.Response, err
 	ctx, abort := context.WithCancel(ctx)
 	defer abort()
 	items, ended := l.start(ctx)
-	check := time.NewTicker(checkTime)
-	defer check.Stop()
+	renew := time.NewTimer(l.untilRenewal())
+	defer renew.Stop()
 	var batch []outgoing.Item
 	var pause <-chan time.Time // nil if the next batch may start
 	for size := 0; err == nil && (ended != nil || size > 0); {
@@ -81,13 +80,16 @@ func (l *LongRequest) pump(ctx context.Context) (response outgoing.Response, err
 			ended, pause = nil, nil
 		case <-pause:
 			pause = nil
-		case <-check.C:
-			err = l.Check(ctx)
+		case <-l.run.changed:
+			err = onNewStack(func() error { return l.Check(ctx) })
+		case <-renew.C:
+			err = onNewStack(func() error { return l.Check(ctx) })
+			renew.Reset(l.untilRenewal())
 		}
 		if err != nil || size == 0 || pause != nil {
 			continue
 		}
-		err = l.Apply(ctx, batch)
+		err = onNewStack(func() error { return l.Apply(ctx, batch) })
 		if errors.Is(err, errPostponed) && ctx.Err() == nil && time.Since(l.run.Started) < l.Request.TimeLimit() {
 			err, pause = nil, time.After(firstPause)
 			continue
@@ -96,6 +98,19 @@ func (l *LongRequest) pump(ctx context.Context) (response outgoing.Response, err
 		pause = time.After(max(chunkPause, streamPause*time.Duration(l.s.longSlots.heldBy(l.object))))
 	}
 	return response, err
+}
+
+// onNewStack calls f in a goroutine of its own. A call into the kernel would otherwise leave each open request with a large stack,
+// which costs a seventh of its memory.
+func onNewStack(f func() error) error {
+	result := make(chan error)
+	go func() { result <- f() }()
+	return <-result
+}
+
+// untilRenewal returns the time until Check must postpone the stand-in, or try that again. The upper bound guards against clock changes.
+func (l *LongRequest) untilRenewal() time.Duration {
+	return min(max(l.standIn.Due.Sub(l.s.Kernel.Now())-renewTime, firstPause), standInTime-renewTime)
 }
 
 // start sends the request in the background. The response arrives after the last item.

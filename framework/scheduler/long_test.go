@@ -15,13 +15,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// slowServer streams endlessly for /flood, responds to /fetch after five seconds, and otherwise never responds.
-type slowServer struct {
+// streamServer streams endlessly for /flood, responds to /fetch after five seconds, and otherwise never responds.
+type streamServer struct {
 	fakeMailer
 	items atomic.Int64
 }
 
-func (s *slowServer) Do(ctx context.Context, r *outgoing.Request) outgoing.Response {
+func (s *streamServer) Do(ctx context.Context, r *outgoing.Request) outgoing.Response {
 	switch path.Base(r.URL.String()) {
 	case "fetch":
 		time.Sleep(5 * time.Second)
@@ -40,7 +40,7 @@ func (s *slowServer) Do(ctx context.Context, r *outgoing.Request) outgoing.Respo
 func TestCancelRunningFunction(t *testing.T) {
 	for _, path := range []string{"flood", "fetch"} {
 		synctest.Test(t, func(t *testing.T) {
-			server := &slowServer{}
+			server := &streamServer{}
 			a := newFixture(t, `
 function POST() http.send{ url = "https://a.example/`+path+`", name = "model", chunk = "slow", done = "slow" } end
 function slow() http.fetch{ url = "https://a.example/fetch" } state.incr("n") end
@@ -63,7 +63,7 @@ function GET() return tostring(state.get("n")) end`, server)
 // TestWaitingForShare checks that requests that wait for a slot are reported, and delay nothing else of their object.
 func TestWaitingForShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server := &slowServer{fakeMailer: fakeMailer{sent: map[string][]string{}}}
+		server := &streamServer{fakeMailer: fakeMailer{sent: map[string][]string{}}}
 		a := newFixture(t, `
 function POST() for _ = 1, 150 do http.send{ url = "https://a.example/hang", timeout = 3600, done = "GET" } end end
 function PUT() mail.send{ to = "ann@example.com", text = "Hello!" } objects.send("a", "note") end
@@ -91,4 +91,60 @@ function GET() return state.get("noted", "no") end`, server)
 			t.Errorf("message: %s; emails: %v", noted, sent)
 		}
 	})
+}
+
+// TestTimerWhileWaitingForShare checks that a request that waits for a slot does not delay a job that is due later.
+func TestTimerWhileWaitingForShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFixture(t, `
+function POST()
+  for _ = 1, 3 do http.send{ url = "https://a.example/hang", timeout = 3600, done = "GET" } end
+  schedule.after(0.3, "ring")
+end
+function ring() state.set("rung", "yes") end
+function GET() return state.get("rung", "no") end`, &streamServer{})
+		a.scheduler.FitMemory(1 << 20)
+		a.call("POST")
+		time.Sleep(350 * time.Millisecond)
+		if rung, slots := a.call("GET"), a.scheduler.Stats().Slots["long_request"]; rung != "yes" || slots.Waiting != 1 {
+			t.Errorf("the job has run: %s; slots: %+v", rung, slots)
+		}
+	})
+}
+
+// TestRetriesOfDone checks that a paid response is not lost because the request itself must not be retried.
+func TestRetriesOfDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFixture(t, `
+function POST() http.send{ url = "https://a.example/fetch", timeout = 100, retries = 0, done = "answered" } end
+function answered(_, call) assert(call.job.attempt == 5) state.set("done", "yes") end
+function GET() return state.get("done", "no") end`, &streamServer{})
+		a.call("POST")
+		time.Sleep(10 * time.Minute)
+		if a.call("GET") != "yes" {
+			t.Error("done was not retried")
+		}
+	})
+}
+
+// TestCancelSilentRequest checks that the connection closes at once, whether or not the request is the object's next job.
+func TestCancelSilentRequest(t *testing.T) {
+	for _, other := range []string{"", `schedule.after(5, "GET")`} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newFixture(t, `
+function POST() http.send{ url = "https://a.example/hang", timeout = 100, name = "model", done = "GET" } `+other+` end
+function DELETE() schedule.cancel("model") end
+function GET() end`, &streamServer{})
+			for _, step := range []struct {
+				method string
+				open   int
+			}{{"POST", 1}, {"DELETE", 0}} {
+				a.call(step.method)
+				time.Sleep(50 * time.Millisecond)
+				if open := a.scheduler.Stats().Slots["long_request"].Used; open != step.open {
+					t.Errorf("%q: %d requests are open after %s", other, open, step.method)
+				}
+			}
+		})
+	}
 }

@@ -38,7 +38,10 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 	began := time.Now()
 	b := &batch{Sender: object, Receiver: j.Delivery.Queue.Receiver(object)}
 	var result outcome
-	s.batches.run(ctx, b.Receiver, func() { result = s.runBatch(ctx, j, b) })
+	if release, ok := s.deliveries.acquire(ctx, deliveryGroups(b.Receiver)); ok {
+		result = s.runBatch(ctx, j, b)
+		release()
+	}
 	// A backup that lacks the effect of the messages must find them in the outbox.
 	if result.Applied > 0 && !s.Courier.mayPass(ctx, b.Receiver, b.Sender) {
 		result = outcome{}

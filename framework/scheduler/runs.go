@@ -37,6 +37,8 @@ type run struct {
 	object   id.Object
 	sends    bool // the job sends a request, an email or messages, which cannot be undone
 	delivers bool // the job delivers messages
+
+	changed chan struct{} // see notify; nil unless the job sends a long request
 }
 
 func newRuns() *runs {
@@ -56,10 +58,25 @@ func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool
 		Started:   time.Now(),
 		RequestID: requestID,
 	}}
+	if sends && j.IsLong() {
+		one.changed = make(chan struct{}, 1)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.running[object] = append(r.running[object], one)
 	return one
+}
+
+// notify tells an object's long requests that they may have been canceled.
+func (r *runs) notify(object id.Object) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, one := range r.running[object] {
+		select {
+		case one.changed <- struct{}{}:
+		default:
+		}
+	}
 }
 
 // drop removes a run from the list of active runs. The caller holds r.mu.

@@ -1,9 +1,12 @@
 package scheduler
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -32,4 +35,36 @@ func TestShare(t *testing.T) {
 			t.Fatalf("script %d did not get its first slot", i)
 		}
 	}
+}
+
+// TestLargeBodies checks that stalled responses of one tenant or script leave room for the others.
+func TestLargeBodies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s semaphores
+		var releases []func()
+		for _, c := range []struct {
+			prefix string
+			want   int
+		}{{"room:team.ada.r", 8}, {"room:r", 8}, {"a:", 16}, {"b:", 16}, {"c:", 16}, {"d:", 0}} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			before := len(releases)
+			for {
+				release, ok := s.acquire(ctx, largeBodyGroups(id.Object(fmt.Sprint(c.prefix, len(releases)))))
+				if !ok {
+					break
+				}
+				releases = append(releases, release)
+			}
+			cancel()
+			if n := len(releases) - before; n != c.want {
+				t.Errorf("%s* got %d slots, want %d", c.prefix, n, c.want)
+			}
+		}
+		for _, release := range releases {
+			release()
+		}
+		if len(s.groups) > 0 {
+			t.Errorf("%d semaphores remain", len(s.groups))
+		}
+	})
 }

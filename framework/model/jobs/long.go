@@ -32,6 +32,7 @@ func (j Job) Ended(due time.Time, r outgoing.Response) Job {
 	r.Seal()
 	j.Send = &outgoing.Request{Method: j.Send.Method, URL: j.Send.URL, Long: true}
 	j.Response, j.Failed, j.Error = &r, 0, ""
+	j.Retries = DefaultRetries // the option limits only the request
 	j.Open, j.Batches, j.Restored = false, 0, false
 	j.Reschedule(due)
 	return j

@@ -77,7 +77,10 @@ func (p *provider) ask(t *testing.T, args string, first ...http.HandlerFunc) *ch
 	}))
 	t.Cleanup(server.Close)
 	t.Cleanup(server.CloseClientConnections)
-	a.run("station run $ID POST "+cmp.Or(strings.ReplaceAll(args, "$URL", server.URL), "url="+server.URL), "")
+	query := strings.ReplaceAll(cmp.Or(args, "url=$URL"), "$URL", server.URL)
+	if r := p.cluster.Request(http.MethodPost, p.cluster.Running()[0], "/objects/"+a.id+"?"+query, ""); r.Status != http.StatusNoContent {
+		t.Fatalf("POST %s: %+v", a.id, r)
+	}
 	return a
 }
 
@@ -175,6 +178,7 @@ func TestLongRequestEvents(t *testing.T) {
 		fails := p.ask(t, "", respond(429, ""), respond(500, ""), respond(503, ""))
 		offline := p.ask(t, "url=http://127.0.0.1:1")
 		p.ask(t, "", respond(401, "")).awaitDone("401 refused", 1)
+		p.ask(t, "", respond(429, "86400")).awaitDone("429 refused", 1)
 		close(recovers.awaitMore().end)
 		recovers.awaitDone("200", 3)
 		fails.awaitDone("503 refused", 3)
@@ -182,7 +186,7 @@ func TestLongRequestEvents(t *testing.T) {
 		offline.run("station logs $ID", "attempt=3")
 	})
 	t.Run("broken connection", func(t *testing.T) {
-		late, silent := p.ask(t, "url=$URL timeout=3"), p.ask(t, "url=$URL timeout=3", hang)
+		late, silent := p.ask(t, "url=$URL&timeout=3"), p.ask(t, "url=$URL&timeout=3", hang)
 		p.ask(t, "", disconnect).awaitDone("closed the connection", 1)
 		a := p.open(t)
 		a.end <- disconnect
@@ -201,7 +205,7 @@ func TestLongRequestEvents(t *testing.T) {
 		}
 		a.awaitDone("tokens failed.*not a number", 1)
 	})
-	for _, command := range []string{"run $ID DELETE", "run $ID PUT", "jobs cancel $ID model --yes", "rm $ID --yes"} {
+	for _, command := range []string{"run $ID DELETE", "run $ID PUT", "jobs cancel $ID model", "rm $ID --yes"} {
 		t.Run(command, func(t *testing.T) {
 			for _, a := range []*chat{p.open(t), p.ask(t, "", hang)} {
 				stationtest.Until(t, "the request has arrived", func() bool { return a.requests.Load() == 1 })
@@ -230,7 +234,7 @@ function tokens(batch) state.set("code", "new") old(batch) end`)
 
 // checkRestore restores an open request and one that waits for a retry, first in place and then into an empty station.
 func checkRestore(t *testing.T, p *provider) {
-	open, waiting := p.open(t), p.ask(t, "", respond(429, "3600"))
+	open, waiting := p.open(t), p.ask(t, "", respond(429, "590"))
 	stationtest.Until(t, "the first attempt has failed", func() bool { return strings.Contains(waiting.run("station logs $ID", ""), "retry") })
 	file, _ := backUp(t, p.cluster.Members[0])
 	open.awaitMore().run("station restore 'chat:*' --from "+file+" --yes\nstation jobs resume --all", "")
@@ -259,6 +263,12 @@ func TestLongRequestsAcrossCrashes(t *testing.T) {
 	for _, a := range []*chat{stopped, killed} {
 		a.awaitDone("interrupted", 1)
 		a.run("station logs $ID", "request interrupted")
+	}
+	metrics := string(stationOf(t, m).Fetch(http.MethodGet, "/metrics", nil, http.StatusOK))
+	for _, want := range []string{`station_requests_interrupted_total [1-9]`, `station_stream_batches_total [1-9]`, `_used{kind="long_request"}`} {
+		if !regexp.MustCompile(want).MatchString(metrics) {
+			t.Errorf("the metrics lack %s:\n%s", want, metrics)
+		}
 	}
 	close(stored.end)
 	stored.awaitDone("200|interrupted", 1)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,6 +31,11 @@ function ignore() end`
 const mailingScript = `function POST() schedule.after(0, "job") end
 function job() objects.send("mailer", "message") end
 function message() mail.send{ to = "ann@example.com", text = "Hello!" } end`
+
+const teamScript = `object.instances = { max = 2, create = "setup" }
+object.mounts = { ["/chats"] = "chat" }
+function setup() state.set("on", true) end
+function GET() end`
 
 // waitingStation is a station whose requests go to a server that never finishes a response.
 type waitingStation struct {
@@ -59,8 +65,7 @@ func startWaiting(t *testing.T) *waitingStation {
 	t.Setenv("STATION_SMTP", mail.URL)
 	t.Setenv("STATION_MAIL_FROM", "shop@example.com")
 	s.server = server.URL
-	s.Station = stationtest.StartWithScripts(t, "chat.lua", waitingScript, "mailer.lua", mailingScript,
-		"team.lua", `object.instances = { max = 2 } object.mounts = { ["/chats"] = "chat" } function POST() state.set("on", true) end`)
+	s.Station = stationtest.StartWithScripts(t, "chat", waitingScript, "mailer", mailingScript, "team", teamScript)
 	return s
 }
 
@@ -97,12 +102,17 @@ func TestOpenStreams(t *testing.T) {
 	before := resident()
 	s.start("chat:c", n, "stream")
 	s.awaitOpen(n)
-	silence, used := time.Duration(testenv.Size(1, 60))*time.Second, stationtest.CPUTime(s.PIDs())
-	time.Sleep(silence)
-	each, cores := (resident()-before)/int64(n)>>10, float64(stationtest.CPUTime(s.PIDs())-used)/float64(silence)
-	t.Logf("%d streams: %d KiB each, %.2f cores; an email took %v", n, each, cores, s.email())
+	seconds, used := testenv.Size(1, 90), stationtest.CPUTime(s.PIDs())
+	var each []int64 // in KiB; it rises and falls with the garbage collector's cycles
+	for range seconds {
+		time.Sleep(time.Second)
+		each = append(each, (resident()-before)/int64(n)>>10)
+	}
+	slices.Sort(each)
+	median, cores := each[seconds/2], (stationtest.CPUTime(s.PIDs())-used).Seconds()/float64(seconds)
+	t.Logf("%d streams: %d KiB each (at most %d), %.2f cores; an email took %v", n, median, each[seconds-1], cores, s.email())
 	s.awaitOpen(n)
-	if stationtest.Strict && each > 120 {
+	if stationtest.Strict && median > 120 {
 		t.Error("a stream takes more than 120 KiB")
 	}
 }
@@ -110,11 +120,13 @@ func TestOpenStreams(t *testing.T) {
 // TestFairShares checks that a tenant and then its script stop at their shares, and that another script still gets a slot.
 func TestFairShares(t *testing.T) {
 	for kind, c := range map[string]struct{ instances, tenant, script int }{
-		"send": {11, 100, 200}, "job": {200, 128, 256}, "message": {200, 64, 256},
+		"send": {110, 100, 200}, "job": {200, 128, 256}, "message": {200, 64, 256},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			s := startWaiting(t)
-			s.Fetch(http.MethodPost, "/objects/team:ada", nil, http.StatusNoContent)
+			if out, err := stationtest.RunCommands(t, s.Station, t.TempDir(), "station create team:ada"); err != nil {
+				t.Fatal(out, err)
+			}
 			s.start("chat:team.ada.c", c.instances, kind)
 			s.awaitOpen(c.tenant)
 			s.start("chat:c", c.instances, kind)

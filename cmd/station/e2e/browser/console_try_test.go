@@ -4,6 +4,8 @@ package browser_test
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -172,6 +174,30 @@ func TestConsoleRunsJobs(t *testing.T) {
 	o.waitForText("The job finished")
 	checkKey(s, "shop", "reminded", `"ann"`)
 	o.focus("thank") // a job without a name
+	s.Shutdown()
+}
+
+// TestConsoleCancelsRequest shows an open long request, and cancels it.
+func TestConsoleCancelsRequest(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
+	t.Cleanup(server.Close)
+	work := stationtest.WorkDirWith(t, "chat", `function answered() end
+		function POST() http.send{ url = "`+server.URL+`", method = "GET", timeout = 3600, name = "model", done = "answered" } end`)
+	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), `outgoing = ["127.0.0.0/8"]`); err != nil {
+		t.Fatal(err)
+	}
+	s := stationtest.LaunchIn(t, work)
+	post(s, "chat", `{}`, http.StatusNoContent)
+	o := newOperator(t, s.URL)
+	o.open("o/chat/jobs")
+	o.waitForText("GET " + server.URL)
+	waitForElementText(t, o.ctx, "td > .ok", "open")
+	o.checkAccessibility()
+	do(t, o.ctx, chromedp.EmulateViewport(1400, 900))
+	o.press("Cancel")
+	o.press("Cancel job")
+	o.waitForText("This object has no jobs")
 	s.Shutdown()
 }
 
