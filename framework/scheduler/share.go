@@ -151,7 +151,11 @@ type Stats struct {
 // Stats returns the current stats.
 func (s *Scheduler) Stats() Stats {
 	return Stats{
-		Slots:       map[string]Usage{"function": s.functionSlots.usage(), "send": s.sendSlots.usage(), "long_request": s.longSlots.usage()},
+		Slots: map[string]Usage{
+			"function":     s.functionSlots.usage(),
+			"send":         s.sendSlots.usage(),
+			"long_request": s.longSlots.usage(),
+		},
 		Batches:     s.counts.batches.Load(),
 		Interrupted: s.counts.interrupted.Load(),
 	}

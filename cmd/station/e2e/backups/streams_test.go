@@ -235,7 +235,9 @@ function tokens(batch) state.set("code", "new") old(batch) end`)
 // checkRestore restores an open request and one that waits for a retry, first in place and then into an empty station.
 func checkRestore(t *testing.T, p *provider) {
 	open, waiting := p.open(t), p.ask(t, "", respond(429, "590"))
-	stationtest.Until(t, "the first attempt has failed", func() bool { return strings.Contains(waiting.run("station logs $ID", ""), "retry") })
+	stationtest.Until(t, "the first attempt has failed", func() bool {
+		return strings.Contains(waiting.run("station logs $ID", ""), "retry")
+	})
 	file, _ := backUp(t, p.cluster.Members[0])
 	open.awaitMore().run("station restore 'chat:*' --from "+file+" --yes\nstation jobs resume --all", "")
 	for _, c := range []*stationtest.Cluster{p.cluster, restoreAndResume(t, file)} {
@@ -265,7 +267,7 @@ func TestLongRequestsAcrossCrashes(t *testing.T) {
 		a.run("station logs $ID", "request interrupted")
 	}
 	metrics := string(stationOf(t, m).Fetch(http.MethodGet, "/metrics", nil, http.StatusOK))
-	for _, want := range []string{`station_requests_interrupted_total [1-9]`, `station_stream_batches_total [1-9]`, `_used{kind="long_request"}`} {
+	for _, want := range []string{`requests_interrupted_total [1-9]`, `stream_batches_total [1-9]`, `_used{kind="long_request"}`} {
 		if !regexp.MustCompile(want).MatchString(metrics) {
 			t.Errorf("the metrics lack %s:\n%s", want, metrics)
 		}

@@ -40,7 +40,8 @@ func (m *fakeModel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		Messages []struct{ Role, Content string }
 	}
-	if err := json.NewDecoder(r.Body).Decode(&request); err != nil || r.ProtoMajor != 2 || r.Header.Get("Authorization") != "Bearer "+modelKey {
+	err := json.NewDecoder(r.Body).Decode(&request)
+	if err != nil || r.ProtoMajor != 2 || r.Header.Get("Authorization") != "Bearer "+modelKey {
 		m.t.Errorf("got an %s request with the headers %v: %v", r.Proto, r.Header, err)
 		return
 	}
