@@ -32,7 +32,7 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 		path := "history/undo?" + q.Encode()
 		all = append(all, apitypes.RevertAlternative{Title: title, Caution: caution, Command: r.command("undo", q), Path: path})
 	}
-	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.NeedsForce && !k.Messages }) {
+	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.NeedsForce && !k.Messages && !k.Job }) {
 		add(with("force", "true"), "Go back past the migration anyway", "The listed keys may end up in the wrong format.")
 	}
 	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.Messages }) {
@@ -50,6 +50,9 @@ func (r *revertRequest) alternatives(plan *revert.Plan, query url.Values) (all [
 		for _, request := range k.Later {
 			later[request] = true
 		}
+	}
+	if slices.ContainsFunc(plan.Conflicts, func(k revert.Key) bool { return k.Job && k.NeedsForce }) {
+		return all // an open request prevents the other alternatives too
 	}
 	const splits = "This splits transactions. Use it for independent records, never for balances."
 	earlier := plan.Earlier.UTC().Format(time.RFC3339Nano)

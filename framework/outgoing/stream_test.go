@@ -95,3 +95,20 @@ func TestLargeItem(t *testing.T) {
 		t.Errorf("held %v slots: %+v", held, r)
 	}
 }
+
+// TestHugeBody checks that the caller keeps the slot of a huge body, and that such a body barely grows when it is stored.
+func TestHugeBody(t *testing.T) {
+	for size, want := range map[int]int{hugeBody: 0, maxBody: 1} {
+		at, c := newTestServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, strings.Repeat("<", size)) }, nil)
+		slots, kept := 0, 0
+		r := c.Do(t.Context(), &Request{
+			Method: "GET", URL: Plain(at),
+			Large: func(context.Context) (func(), bool) { slots++; return func() { slots-- }, true },
+			Keep:  func(func()) { kept++ },
+		})
+		stored, err := r.Body.MarshalJSON()
+		if err != nil || slots != want || kept != want || len(stored) > maxBody*3/2 {
+			t.Errorf("%d bytes: %d slots are held, %d are kept, and %d bytes are stored (%v)", size, slots, kept, len(stored), err)
+		}
+	}
+}

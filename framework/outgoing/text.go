@@ -114,7 +114,7 @@ func (p Place) write(v string) string {
 	return v
 }
 
-// piece is the JSON form of a Piece that holds a secret, a file or invalid UTF-8.
+// piece is the JSON form of a Piece that holds a secret, a file, invalid UTF-8 or more than 256 KiB.
 type piece struct {
 	Secret string `json:"secret,omitempty"`
 	Inside Place  `json:"inside,omitempty"`
@@ -132,7 +132,7 @@ func (p piece) kinds() (n int) {
 	return n
 }
 
-// MarshalJSON encodes plain UTF-8 text as a string, and any other text as a list: ["Bearer ", {"secret": "KEY"},
+// MarshalJSON encodes plain UTF-8 text of up to 256 KiB as a string, and any other text as a list: ["Bearer ", {"secret": "KEY"},
 // {"base64": "/w=="}, {"file": {"name": "a.pdf", "hash": "…", "size": 7}}].
 func (t Text) MarshalJSON() ([]byte, error) {
 	list := make([]any, len(t))
@@ -142,7 +142,7 @@ func (t Text) MarshalJSON() ([]byte, error) {
 			list[i] = piece{Secret: p.Secret, Inside: p.Inside}
 		case p.File != nil:
 			list[i] = piece{File: p.File}
-		case utf8.ValidString(p.Bytes):
+		case len(p.Bytes) <= hugeBody && utf8.ValidString(p.Bytes): // escapes can make a string six times as long
 			list[i] = p.Bytes
 		default:
 			list[i] = piece{Base64: []byte(p.Bytes)}

@@ -156,6 +156,11 @@ func (l *LongRequest) Check(ctx context.Context) (err error) {
 //
 // Batches bypass Scheduler.call. They are never repeated after a crash, so the running log need not list them.
 func (l *LongRequest) Apply(ctx context.Context, batch []outgoing.Item) error {
+	release, ok := l.s.callbacks.acquire(ctx, callbackGroups(l.object))
+	if !ok {
+		return errPostponed
+	}
+	defer release()
 	ctx, cancel := context.WithCancel(ctx) // as Invoke requires
 	defer cancel()
 	c := model.JobCall(l.object, l.run.RequestID, &l.standIn, func() {})
@@ -199,7 +204,13 @@ func (l *LongRequest) Finish(ctx context.Context, response outgoing.Response, er
 	s.runs.finish(l.run, stored, failed)
 	if err != nil {
 		s.Log.Debug("cannot record the result of a long request, so it counts as interrupted", "object", l.object, "error", err)
-	} else if stored && after.Response != nil && ctx.Err() == nil {
+		return
+	}
+	if !stored || after.Response == nil || ctx.Err() != nil {
+		return
+	}
+	if release, ok := s.callbacks.acquire(ctx, callbackGroups(l.object)); ok {
+		defer release()
 		s.runOne(ctx, l.object, *after, l.run.Started, func() {}) // if it cannot run now, it waits like any other job
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"path"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -147,4 +148,23 @@ function GET() end`, &streamServer{})
 			}
 		})
 	}
+}
+
+// TestLoopWhileWaitingForShare checks that a job that schedules itself is still throttled.
+func TestLoopWhileWaitingForShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFixture(t, `
+function POST()
+  for _ = 1, 3 do http.send{ url = "https://a.example/hang", timeout = 3600, done = "GET" } end
+  loop()
+end
+function loop() if state.incr("n") < 1000 then schedule.after(0, "loop") end end
+function GET() return tostring(state.get("n")) end`, &streamServer{})
+		a.scheduler.FitMemory(1 << 20)
+		a.call("POST")
+		time.Sleep(time.Second)
+		if n, _ := strconv.Atoi(a.call("GET")); n < 50 || n > 500 {
+			t.Errorf("the job ran %d times in a second, want about 100", n)
+		}
+	})
 }

@@ -18,7 +18,8 @@ const (
 
 // share divides slots fairly, with the dynamic thresholds of Choudhury and Hahne (1998). A script, together with its instances, gets
 // another slot only while it holds fewer than remain free. It can therefore take half of them, and always gets its first. The same rule
-// divides a script's share among its tenants. A share is safe for concurrent use.
+// divides a script's share among its tenants, except that a tenant waits even for its first slot while that share is used up.
+// A share is safe for concurrent use.
 type share struct {
 	wake func(id.Object)
 

@@ -20,6 +20,13 @@ func deliveryGroups(receiver id.Object) []group {
 	return []group{{holder{tenant: receiver}, 8}, {tenant, 64}, {script, 256}}
 }
 
+// callbackGroups returns the limits on concurrent chunk and done functions of an object's long requests. Without them, one script could
+// fill the station with functions that wait for http.fetch.
+func callbackGroups(object id.Object) []group {
+	script, tenant := holdersOf(object)
+	return []group{{tenant, 64}, {script, 128}}
+}
+
 // largeBodyGroups returns the limits on concurrent reads of large responses for an object's jobs; see outgoing.Request.Large.
 func largeBodyGroups(object id.Object) []group {
 	script, tenant := holdersOf(object)

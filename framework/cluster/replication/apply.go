@@ -184,10 +184,11 @@ func (a *application) checkUnchanged(ctx context.Context, tx kernel.Tx, shared l
 		"To write the conflict's values anyway, apply it with --force.", a.Object, textutil.Clip(strings.Join(changed, ", "), 300))
 }
 
-// endsJob reports whether a change removes a job that the home still has, because the branch has run or canceled it.
+// endsJob reports whether a change removes a job that the home still has, because the branch has run or canceled it. An open request
+// counts even if the home no longer has it, because the home has then given it another outcome.
 func endsJob(tx kernel.Tx, c storage.StateChange) bool {
 	_, waits := tx.Get(c.Key)
-	return waits && c.Deleted && keyspace.IsJob(c.Key) && !jobs.IsSchedule(c.Key) && !jobs.IsDelivery(c.Key)
+	return (waits || jobs.IsOpen(c.Key)) && c.Deleted && keyspace.IsJob(c.Key) && !jobs.IsSchedule(c.Key) && !jobs.IsDelivery(c.Key)
 }
 
 // stageKeys stages the keys. It refuses changes that only a script or the station can make, rather than applying a part of a call.

@@ -1,7 +1,10 @@
 package scripttest
 
 import (
+	"errors"
+	"io"
 	"strings"
+	"testing/iotest"
 	"time"
 
 	"github.com/dbbasic/station/framework/outgoing"
@@ -20,14 +23,18 @@ type stream struct {
 func (s *station) openStream(l *scheduler.LongRequest, r outgoing.Response) {
 	var items []outgoing.Item
 	if l.Job.Chunk != "" && r.Failure() == "" {
-		err := outgoing.ReadItems(strings.NewReader(r.Body.String()), r.Header["Content-Type"], func(item outgoing.Item) {
+		var body io.Reader = strings.NewReader(r.Body.String())
+		if r.BodyError != "" {
+			body = io.MultiReader(body, iotest.ErrReader(errors.New(r.BodyError)))
+		}
+		err := outgoing.ReadItems(body, r.Header["Content-Type"], func(item outgoing.Item) {
 			if len(items) < int(l.Request.Timeout) {
 				items = append(items, item)
 			} else {
 				r.BodyError = outgoing.LateBody
 			}
 		})
-		if err != nil {
+		if err != nil && r.BodyError != outgoing.LateBody {
 			r.BodyError = err.Error()
 		}
 		r.Body = nil

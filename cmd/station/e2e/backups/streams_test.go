@@ -224,7 +224,9 @@ func TestLongRequestEvents(t *testing.T) {
 local old = tokens
 function tokens(batch) state.set("code", "new") old(batch) end`)
 		a.awaitMore().run("station state get $ID code", "new")
-		a.run("! station undo $ID --version 2 --yes", "this request is open")
+		for _, flags := range []string{"", "--prefix text", "--prefix text --skip-conflicts"} {
+			a.run("! station undo $ID --version 2 --yes "+flags, "this request is open")
+		}
 		a.run("station rollback chat 1 --yes", "")
 		close(a.awaitMore().end)
 		a.awaitDone("200", 1)

@@ -20,11 +20,13 @@ import (
 const waitingScript = `object.instances = { max = 10000 }
 function POST(r, call)
   if r.kind == "stream" then http.send{ url = r.url, json = { prompt = "Hello" }, chunk = "ignore", done = "ignore" } end
+  if r.kind == "done" then http.send{ url = "http://127.0.0.1:1/?" .. r.url, timeout = 100, retries = 0, done = "failed" } end
   if r.kind == "send" then for _ = 1, 20 do http.send{ url = r.url } end end
   if r.kind == "job" then schedule.after(0, "fetch", r.url) end
   if r.kind == "message" then objects.send(call.object, "fetch", r.url) end
 end
 function fetch(url) assert(http.fetch{ url = url }) end
+function failed(response) fetch(response.url:match("%?(.*)")) end
 function ignore() end`
 
 // mailingScript sends an email by way of a job and a message.
@@ -120,7 +122,7 @@ func TestOpenStreams(t *testing.T) {
 // TestFairShares checks that a tenant and then its script stop at their shares, and that another script still gets a slot.
 func TestFairShares(t *testing.T) {
 	for kind, c := range map[string]struct{ instances, tenant, script int }{
-		"send": {110, 100, 200}, "job": {200, 128, 256}, "message": {200, 64, 256},
+		"send": {110, 100, 200}, "job": {200, 128, 256}, "message": {200, 64, 256}, "done": {200, 64, 128},
 	} {
 		t.Run(kind, func(t *testing.T) {
 			s := startWaiting(t)
