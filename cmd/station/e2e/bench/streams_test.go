@@ -26,7 +26,11 @@ function POST(r, call)
   if r.kind == "message" then objects.send(call.object, "fetch", r.url) end
 end
 function fetch(url) assert(http.fetch{ url = url }) end
-function failed(response) fetch(response.url:match("%?(.*)")) end
+function failed(response)
+  local url = response.url:match("%?(.*)")
+  http.fetch{ url = url, timeout = 5 }
+  POST{ kind = "done", url = url }
+end
 function ignore() end`
 
 // mailingScript sends an email by way of a job and a message.
@@ -73,8 +77,12 @@ func startWaiting(t *testing.T) *waitingStation {
 
 // start makes n instances, whose IDs begin with prefix, wait for the server.
 func (s *waitingStation) start(prefix string, n int, kind string) {
+	client := stationtest.NewClient(s.T) // s.Fetch would leave a connection open for each instance
 	for i := range n {
-		s.Fetch(http.MethodPost, fmt.Sprintf("/objects/%s%d?kind=%s&url=%s", prefix, i, kind, s.server), nil, http.StatusNoContent)
+		address := fmt.Sprintf("%s/objects/%s%d?kind=%s&url=%s", s.URL, prefix, i, kind, s.server)
+		if r := stationtest.Send(s.T, client, http.MethodPost, address, "", nil); r.Status != http.StatusNoContent {
+			s.T.Fatalf("POST %s: %s", address, r)
+		}
 	}
 }
 
