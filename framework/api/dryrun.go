@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/readset"
 	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
@@ -264,6 +265,9 @@ func (x callHandler) dryRunResult(ctx context.Context, run *model.DryRunResult) 
 		}),
 		Warnings: toWarnings(run.Warnings),
 		Omitted:  run.Omitted,
+	}
+	if run.Err == nil {
+		result.Caching = readset.Explain(&run.Call, &run.Result)
 	}
 	if run.PendingRequest == nil {
 		result.Response = new(x.renderResponse(ctx, &run.Call, run.Result, run.Err, run))

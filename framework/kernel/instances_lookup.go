@@ -293,8 +293,8 @@ func (tx *transaction) scriptFile(ctx context.Context, name string) (f storage.F
 	return f, found, err
 }
 
-// isScriptFile reports whether a file that File has returned belongs to the instance's script.
-func (tx *transaction) isScriptFile(name string) bool {
+// IsScriptFile implements model.Object.
+func (tx *transaction) IsScriptFile(name string) bool {
 	if _, found := tx.scriptFiles[name]; !found {
 		return false
 	}

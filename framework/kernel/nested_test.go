@@ -39,9 +39,11 @@ func (v nativeVM) Call(ctx context.Context, o model.Object, r model.Request) (mo
 	return model.Result{Status: 204}, err
 }
 
-func (nativeVM) Size() int   { return 54 << 10 }
-func (nativeVM) Spent() bool { return false }
-func (nativeVM) Close()      {}
+func (nativeVM) Size() int       { return 54 << 10 }
+func (nativeVM) Spend()          {}
+func (nativeVM) Unchanged() bool { return false }
+func (nativeVM) Spent() bool     { return false }
+func (nativeVM) Close()          {}
 
 func (s *station) native(name id.Object, n native) {
 	s.Serve(name, kernel.Source{Version: 1, Program: n})

@@ -39,6 +39,7 @@ type CallEvent struct {
 
 	Found         bool            // the object is in service, or was when the call arrived
 	Moved         bool            // the call was rejected because the object runs on another station; that station counts the call
+	Cached        bool            // see model.Result
 	Failed        bool            // the object or the station failed; a client error does not count as a failure
 	Recordable    bool            // the object still runs on this station, and `object.recorded` allows recording the call
 	Saved         bool            // the call committed changes to its object; after an error the commit is unconfirmed
@@ -92,6 +93,7 @@ func (t *task) event(err error, started time.Time) CallEvent {
 		Ended:         time.Now(),
 		Found:         t.object != nil,
 		Moved:         t.source.Version == 0 && isMoving(err),
+		Cached:        t.result.Cached,
 		Failed:        t.failed(err),
 		Recordable:    t.recordable(),
 		Saved:         t.saved && !harmless(err),
@@ -119,7 +121,7 @@ func (t *task) failed(err error) bool {
 // recordable reports whether the object is open on this station, and both the executed and the current script allow recording.
 func (t *task) recordable() bool {
 	o := t.object
-	if o == nil {
+	if o == nil || t.call.Rerun {
 		return false
 	}
 	o.mu.Lock()

@@ -17,6 +17,6 @@ var ErrListenerClosed = errs.New(errs.NotFound, "listener_closed", "The connecti
 // ListenerCall returns a call to one of a listener's functions, with the caller, URL and headers of c.
 func ListenerCall(c Call, method string, from *events.Listener, message []byte) Call {
 	c.Method, c.From, c.Listener, c.Passed = method, from, nil, from.Passed
-	c.Type, c.Body, c.Form, c.Uploads = "application/json", message, nil, nil
+	c.Type, c.Body, c.Form, c.Uploads, c.Watch = "application/json", message, nil, nil, nil
 	return c
 }

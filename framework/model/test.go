@@ -54,4 +54,7 @@ type TestResponse struct {
 	Body   []byte
 	Opened *Call            // the call that accepted a WebSocket, or nil; its Listener is subscribed, and Body is the start value
 	Guard  *events.Listener // the WebSocket ends when this listener is no longer present; nil if no guard ran
+
+	// Refresh, if not nil, reruns the WebSocket's live query and returns a changed result as JSON. An error ends the WebSocket.
+	Refresh func(context.Context) ([]byte, error)
 }

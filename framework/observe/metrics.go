@@ -37,6 +37,8 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 	} {
 		p.Gauge(g.name, g.help, float64(g.value))
 	}
+	p.Counter("station_cache_hits_total", "Number of calls that received a cached response.", float64(v.Monitor.cacheHits.Load()))
+	p.Counter("station_live_query_reruns_total", "Number of reruns of watched routes and guards.", float64(v.Monitor.reruns.Load()))
 	v.addUsageMetrics(&p)
 	v.Cluster.AddMetrics(&p)
 	for _, add := range v.MoreMetrics {

@@ -191,6 +191,8 @@ func (program) History() *history.Policy            { return &history.Policy{} }
 func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }
 func (program) Size() int                           { return 1 }
+func (program) Spend()                              {}
+func (program) Unchanged() bool                     { return false }
 func (program) Spent() bool                         { return false }
 func (program) Close()                              {}
 

@@ -11,20 +11,20 @@ end
 
 function POST(request)
   local step = request.step == "-1" and -1 or 1
-  events.publish("number", state.incr("number", step))
+  state.incr("number", step)
   return nil, 303, { Location = "/" }
 end
 
--- Every connection starts with the current number, and then receives each new one.
-route("GET /events", function()
-  return events.subscribe("number", state.get("number", 0))
+route("GET /number", function()
+  return state.get("number", 0)
 end)
 
 function test_steps_forward_and_back()
+  local phone = test.connect("/number", { visitor = true })
   POST{ step = "1" }
   POST{ step = "1" }
   POST{ step = "-1" }
   local body = GET({}, { roles = {} })
   assert(body:find("<output>1</output>", 1, true))
-  assert(test.events()[3].data == 1)
+  assert(phone.start == 0 and phone:events()[1] == 1)
 end

@@ -123,6 +123,7 @@ type DryRunResult struct {
 	Files          []FileDiff       `json:"files"`
 	Jobs           []JobDiff        `json:"jobs"`
 	Events         []Event          `json:"events"`
+	Caching        string           `json:"caching,omitzero"`  // whether the response to a GET can be cached, and why not
 	Warnings       []ScriptWarning  `json:"warnings,omitzero"` // only for a draft
 	Omitted        int              `json:"omitted,omitzero"`  // changes and log entries beyond the limit of 1,000 or 4 MiB
 }

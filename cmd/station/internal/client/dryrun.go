@@ -90,7 +90,11 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 			return err
 		}
 	}
-	return c.printChanges(&t)
+	err = c.printChanges(&t)
+	if t.Caching != "" {
+		fmt.Fprintln(c.OutOrStdout(), cli.Visible(t.Caching, ""))
+	}
+	return err
 }
 
 // draft reads the files named by --draft and --module. It returns nil if neither flag names a file.

@@ -185,6 +185,7 @@ export function Outcome({ id, call }) {
     ${response && body}
     ${response?.body_truncated && html`<p class="quiet">The response was truncated.</p>`}
     ${call.state && response && html`<${WouldChange} id=${id} dryRun=${call} />`}
+    ${call.caching && html`<p class="quiet">${call.caching}</p>`}
     <${Part} title=${call.state ? 'Would log' : 'Logged'} of="entries" list=${log || []}>
       ${(e, i) => html`<${Entry} key=${i} e=${e} object=${id} small />`}
     <//>

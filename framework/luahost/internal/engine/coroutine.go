@@ -74,6 +74,7 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 	if problem != "" {
 		return Return(L, lua.LFalse, lua.LString(problem))
 	}
+	Modify(L, thread)
 	if n, ok := expectedResults(thread); ok {
 		L.SetTop(1 + n)
 	}

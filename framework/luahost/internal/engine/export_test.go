@@ -10,7 +10,10 @@ const (
 )
 
 // Measure returns the size of the VM's live values in bytes.
-func (vm *VM) Measure() int64 { return vm.trace(math.MaxInt64) }
+func (vm *VM) Measure() int64 {
+	bytes, _ := vm.trace(math.MaxInt64)
+	return bytes
+}
 
 // Forget resets the charged bytes and postpones the next measurement.
 func (vm *VM) Forget() { vm.mem.grown, vm.mem.live = 0, math.MaxInt64/8 }

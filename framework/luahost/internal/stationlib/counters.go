@@ -82,7 +82,7 @@ func (c *counters) sweep(now time.Time) {
 }
 
 // count implements count(key, n, seconds), which only bundled modules receive. It adds n to a counter, and returns the previous count and
-// the seconds until the counter expires. A retried call gets the results of its first run, and a dry run adds nothing.
+// the seconds until the counter expires. A retried call gets the results of its first run, and a dry run or a rerun adds nothing.
 func count(L *lua.LState) int {
 	s := during(L, "login")
 	key, n, window := engine.String(L, 1), int(engine.Float(L, 2)), time.Duration(engine.Float(L, 3))*time.Second
@@ -96,7 +96,7 @@ func count(L *lua.LState) int {
 	}
 	now := s.now()
 	before := memoize(L, fmt.Sprint("count ", n, " ", key), func() counter {
-		if s.Request.DryRun {
+		if s.Request.DryRun || s.Request.Call.Rerun {
 			n = 0
 		}
 		return all.add(s.Request.Call.Object, key, n, now, window)

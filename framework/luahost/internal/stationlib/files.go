@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -44,6 +45,9 @@ func fileOf(L *lua.LState, function string) *storage.File {
 func (s *Runtime) findFile(L *lua.LState, name string) *storage.File {
 	return storageOp(L, func(ctx context.Context) (*storage.File, error) {
 		f, ok, err := s.Object.File(ctx, name)
+		if s.Request.Call.Object.IsInstance() && (!ok || s.Object.IsScriptFile(name)) {
+			s.VM.Restrict(model.Shared, "looks for a file in the instance's script")
+		}
 		if !ok {
 			return nil, err
 		}

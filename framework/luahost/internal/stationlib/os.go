@@ -12,10 +12,14 @@ import (
 
 // OS returns the part of Lua's os library that does not reach the operating system. It uses UTC and the same clock as time.now.
 func OS() engine.Library {
-	return engine.Library{Name: "os", Rare: true, Functions: functions{
+	all := functions{
 		"time": osTime, "date": osDate, "clock": timeNow, "getenv": osGetenv,
 		"difftime": func(L *lua.LState) int { return engine.Return(L, lua.LNumber(engine.Float(L, 1)-engine.Float(L, 2))) },
-	}}
+	}
+	for name, fn := range all {
+		all[name] = restricting("os."+name, fn)
+	}
+	return engine.Library{Name: "os", Rare: true, Functions: all}
 }
 
 // osGetenv implements os.getenv(name), which finds no variables.
@@ -49,8 +53,10 @@ func osTime(L *lua.LState) int {
 
 // osDate implements os.date(layout, t).
 func osDate(L *lua.LState) int {
-	layout, t := strings.TrimPrefix(engine.OptString(L, 1, "%c"), "!"), of(L).now()
-	if L.Get(2) != lua.LNil {
+	layout, t := strings.TrimPrefix(engine.OptString(L, 1, "%c"), "!"), time.Time{}
+	if L.Get(2) == lua.LNil {
+		t = of(L).now()
+	} else {
 		t = timeAt(L, 2)
 	}
 	if layout != "*t" {

@@ -66,7 +66,7 @@ func (s *Runtime) serveTest(L *lua.LState, function string, r *http.Request, opt
 			response.Opened.Listener.Close()
 			L.RaiseError("%s: a test can open at most %d sockets", function, maxTestSockets)
 		}
-		s.test.sockets = append(s.test.sockets, &testSocket{opened: response.Opened, guard: response.Guard})
+		s.test.sockets = append(s.test.sockets, &testSocket{opened: response.Opened, guard: response.Guard, refresh: response.Refresh})
 	}
 	runCloseFunctions(L)
 	return response, s.storeTestCookies(L, browser, response.Header)

@@ -23,6 +23,25 @@ type testSocket struct {
 	opened *model.Call
 	guard  *events.Listener // see model.TestResponse
 	left   bool             // the close function has been called
+
+	refresh func(context.Context) ([]byte, error) // see model.TestResponse
+	result  []byte                                // the live query's newest result that the test has not received, or nil
+}
+
+// catchUp makes the test function's changes reach the socket.
+func (t *testSocket) catchUp(L *lua.LState) {
+	commitTest(L)
+	runCloseFunctions(L)
+	if t.refresh == nil || t.left || of(L).test.answering {
+		return
+	}
+	engine.Charge(L, 1000)
+	result, err := engine.Wait(L, t.refresh)
+	if err != nil {
+		t.close(L)
+	} else if result != nil {
+		t.result = result
+	}
 }
 
 // testConnect implements test.connect(path, options). It returns a socket, or nil and the response that refused it.
@@ -84,9 +103,11 @@ func (t *testSocket) send(L *lua.LState) int {
 
 // events implements socket:events(), which returns the data of the events that have arrived since its last call.
 func (t *testSocket) events(L *lua.LState) int {
-	commitTest(L)
-	runCloseFunctions(L)
+	t.catchUp(L)
 	queued, _ := t.opened.Listener.Take()
+	if t.result != nil {
+		queued, t.result = [][]byte{events.Message("", t.result)}, nil
+	}
 	engine.Reserve(L, engine.TableBytes+2*engine.ItemBytes*len(queued))
 	list := luavalue.NewArray(L, len(queued))
 	for _, event := range queued {
@@ -99,8 +120,7 @@ func (t *testSocket) events(L *lua.LState) int {
 
 // isOpen implements socket:is_open().
 func (t *testSocket) isOpen(L *lua.LState) int {
-	commitTest(L)
-	runCloseFunctions(L)
+	t.catchUp(L)
 	return engine.Return(L, lua.LBool(!t.left))
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // mathFunctions returns gopher-lua's math functions, with string arguments converted by Lua's rules instead of Go's,
@@ -33,6 +34,7 @@ func mathFunctions() functions {
 // with math.randomseed.
 func mathRandom(L *lua.LState) int {
 	vm := engine.Of(L)
+	vm.Restrict(model.Personal, "calls math.random")
 	float, intn := rand.Float64, rand.Int64N
 	if vm.Random != nil {
 		float, intn = vm.Random.Float64, vm.Random.Int64N

@@ -73,6 +73,7 @@ func stringGmatch(L *lua.LState) int {
 	engine.Reserve(L, 512) // the iterator
 	from := 0
 	return engine.Return(L, L.NewClosure(func(L *lua.LState) int {
+		engine.ModifySelf(L)
 		m := matcher{pattern: short, L: L, text: s}
 		if m.pieces == nil {
 			m = newMatcher(L, s, pattern)
