@@ -10,7 +10,6 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
-	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
@@ -180,13 +179,6 @@ func (s *State) Value(key string, now time.Time) ([]byte, bool) {
 func (s *State) Jobs() jobs.Table {
 	return func(yield func(key string, value []byte) bool) {
 		s.rows.Ascend(keyspace.Reserved, func(key string, i Item) bool { return keyspace.IsJob(key) && yield(key, i.Value) })
-	}
-}
-
-// Markers returns the keys that hold migration markers.
-func (s *State) Markers() migration.Table {
-	return func(yield func(key string, value []byte) bool) {
-		s.rows.Ascend(keyspace.Migration, func(key string, i Item) bool { return keyspace.IsMigration(key) && yield(key, i.Value) })
 	}
 }
 

@@ -5,7 +5,6 @@ package migration
 import (
 	"encoding/json"
 	"fmt"
-	"iter"
 	"strings"
 
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -55,21 +54,6 @@ func Lookup(name string, get func(key string) ([]byte, bool)) (Marker, error) {
 		return Marker{Name: name}, nil
 	}
 	return Parse(Key(name), value)
-}
-
-// Table yields the keys and values of an object's markers in key order.
-type Table iter.Seq2[string, []byte]
-
-// All returns the markers, sorted by name. It returns the same errors as Parse.
-func (t Table) All() (all []Marker, err error) {
-	for key, value := range t {
-		m, err := Parse(key, value)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, m)
-	}
-	return all, nil
 }
 
 // requestPrefix is reserved for migrations. If a client sends a request ID with this prefix, the API replaces the ID.
