@@ -46,15 +46,13 @@ func (h Horizon) For(key string) (since hlc.Time, recorded bool) {
 }
 
 // RemovedAfter reports whether an erasure or an exclusion may have removed rows of the transactions after t.
-func RemovedAfter(s *memtable.State, t hlc.Time) (removed bool) {
-	s.From(erasurePrefix, func(name string, _ memtable.Item) bool {
-		if !strings.HasPrefix(name, erasurePrefix) {
-			return false
+func RemovedAfter(s *memtable.State, t hlc.Time) bool {
+	for name := range s.Prefixed(erasurePrefix) {
+		if timeOf(name) > t {
+			return true
 		}
-		removed = timeOf(name) > t
-		return !removed
-	})
-	return removed || slices.ContainsFunc(gapsOf(s), func(g gap) bool { return g.end > t })
+	}
+	return slices.ContainsFunc(gapsOf(s), func(g gap) bool { return g.end > t })
 }
 
 // ImportNote returns the entry that an import adds to an object's history. It marks the time since the preceding entry as unknown, because

@@ -50,16 +50,12 @@ func (h *historyIndex) tree() *btree.BTreeG[timedKey] {
 // indexHistory builds the index for a newly loaded state. Sorting the entries by time first is faster than inserting them in key order.
 func (s *State) indexHistory() {
 	var timed []timedKey
-	s.From(keyspace.History, func(key string, i Item) bool {
-		if !keyspace.IsHistory(key) {
-			return false
-		}
-		s.history.count(key, i.Value, +1)
+	for key, value := range s.Prefixed(keyspace.History) {
+		s.history.count(key, value, +1)
 		if at, ok := keyspace.HistoryTime(key); ok {
 			timed = append(timed, timedKey{int64(at), key})
 		}
-		return true
-	})
+	}
 	slices.SortFunc(timed, func(a, b timedKey) int {
 		if a.at != b.at {
 			return cmp.Compare(a.at, b.at)
