@@ -1,13 +1,13 @@
 package outgoing
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"html"
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
 // secrets fills secret values into a request, and redacts them from the URLs and errors that the station reports.
@@ -46,13 +46,10 @@ func (s *secrets) fill(t Text) (string, error) {
 
 // addRedaction makes redact replace value, including its escaped forms.
 func (s *secrets) addRedaction(name, value string) {
-	var asJSON bytes.Buffer
-	e := json.NewEncoder(&asJSON)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(value) // strings always encode
+	asJSON, _ := textutil.JSON(value) // strings always encode
 	for _, form := range []string{
 		value, InURL.write(value), url.QueryEscape(value), url.PathEscape(value), InJSON.write(value),
-		strings.Trim(asJSON.String(), "\"\n"), strings.ReplaceAll(InJSON.write(value), "/", `\/`), html.EscapeString(value),
+		strings.Trim(string(asJSON), `"`), strings.ReplaceAll(InJSON.write(value), "/", `\/`), html.EscapeString(value),
 		escapeURL(value),
 	} {
 		s.used = append(s.used, []string{form, "[secret " + name + "]"})

@@ -1,4 +1,4 @@
-// Package textutil shortens text for messages and logs.
+// Package textutil formats and shortens text for messages and logs.
 package textutil
 
 import (

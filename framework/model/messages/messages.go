@@ -3,7 +3,6 @@
 package messages
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"strconv"
@@ -95,15 +94,6 @@ func Parse(key string, value []byte) (m Message, ok bool) {
 		return m, false
 	}
 	return m, m.Number > 0 && m.Key() == key
-}
-
-// Encode is like json.Marshal, but does not escape HTML, which could make a message six times as large.
-func Encode(v any) ([]byte, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(v)
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
 }
 
 // FormatNumber returns the stored form of a receipt or a queue length.

@@ -1,8 +1,6 @@
 package query
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
@@ -113,7 +112,8 @@ func setMember(parent gjson.Result, path []string, value []byte) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
-	member := quote(path[0]) + ":" + string(value)
+	name, _ := textutil.JSON(path[0]) // encoding a string cannot fail
+	member := string(name) + ":" + string(value)
 	if i := slices.Index(names, path[0]); i >= 0 {
 		members[i] = member
 	} else {
@@ -121,13 +121,4 @@ func setMember(parent gjson.Result, path []string, value []byte) ([]byte, error)
 		members = slices.Insert(members, i, member)
 	}
 	return []byte("{" + strings.Join(members, ",") + "}"), nil
-}
-
-// quote returns s as a JSON string, without HTML escaping.
-func quote(s string) string {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(s) // encoding a string cannot fail
-	return strings.TrimSuffix(b.String(), "\n")
 }
