@@ -61,7 +61,11 @@ func (g *guard) dial(ctx context.Context, network, address string) (net.Conn, er
 	if !slices.Contains(g.names, strings.ToLower(address)) {
 		d.Control = func(network, ip string, c syscall.RawConn) error { return g.check(network, ip, address, c) }
 	}
-	return d.DialContext(ctx, network, address)
+	conn, err := d.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	return earlyResponseConn{conn}, nil
 }
 
 // check returns a refusal unless the IP address and port are allowed. wanted is the address before DNS resolution.
