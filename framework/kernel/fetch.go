@@ -53,7 +53,7 @@ func (tx *transaction) ExcludeWait(began time.Time) {
 // send waits until the object has fewer than maxFetches requests in progress, then sends r. sent is false if the wait timed out.
 func (o *object) send(ctx context.Context, r *outgoing.Request) (_ outgoing.Response, sent bool) {
 	if r.Timeout > 0 {
-		limited, cancel := context.WithTimeout(ctx, time.Duration(r.Timeout*float64(time.Second)))
+		limited, cancel := context.WithTimeout(ctx, r.TimeLimit())
 		defer cancel()
 		ctx = limited
 	}

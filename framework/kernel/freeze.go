@@ -2,8 +2,6 @@ package kernel
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,15 +30,12 @@ func (d *Dispatcher) Freeze(ctx context.Context, names []id.Object) error {
 		d.freezes.running.Add(-1)
 		d.freezes.sets.Delete(set)
 	})
-	d.mu.RLock()
-	warm := slices.Collect(maps.Keys(d.objects))
-	d.mu.RUnlock()
-	for _, name := range warm {
-		if _, frozen := set.Load(name); !frozen {
+	for _, o := range d.mailboxes() {
+		if _, frozen := set.Load(o.id); !frozen {
 			continue
 		}
 		wait := func(ctx context.Context, o *object) (*pending, error) { return nil, o.awaitDrained(ctx) }
-		if err := d.onMailbox(ctx, name, task{rank: rankInternal, exclusive: true, memoryOnly: true, work: wait}); err != nil {
+		if err := d.onMailbox(ctx, o.id, task{rank: rankInternal, exclusive: true, memoryOnly: true, work: wait}); err != nil {
 			return err
 		}
 	}

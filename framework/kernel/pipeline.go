@@ -232,7 +232,9 @@ func builtOn(err error) error {
 // pending byte count, so that a finished commit never causes the next commit to be rejected.
 func (p *pipeline) resolve(list []*pending) {
 	p.mu.Lock()
-	p.bytes -= sizeOfAll(list)
+	for _, c := range list {
+		p.bytes -= c.size
+	}
 	p.mu.Unlock()
 	for _, c := range list {
 		// An object keeps its newest commit indefinitely, but only the upload IDs are still needed.
@@ -261,13 +263,6 @@ func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 			"Storage rejected the change, so nothing was saved. See the station's log for details.")
 	}
 	return errs.Wrap(errs.Unknown, "kernel.Commit", err, "Storage did not confirm the change, so it may or may not have been saved.")
-}
-
-func sizeOfAll(list []*pending) (n int) {
-	for _, c := range list {
-		n += c.size
-	}
-	return n
 }
 
 // sizeOf returns the approximate encoded size of a commit in bytes.

@@ -125,13 +125,3 @@ func (d *Dispatcher) Arrive(matches func(id.Object) bool) {
 		o.mu.Unlock()
 	}
 }
-
-// storedInfo is Info for shared storage, where an object that is not in memory may belong to another station.
-func (d *Dispatcher) storedInfo(ctx context.Context, name id.Object) (storage.ObjectInfo, error) {
-	if o, _ := d.lookUp(name); o != nil {
-		if info, known := o.info(ctx); known {
-			return info, nil
-		}
-	}
-	return storage.FindObject(ctx, d.Store.Objects, name)
-}
