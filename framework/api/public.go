@@ -8,6 +8,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/transport"
@@ -87,12 +88,8 @@ func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 		return nil
 	}
 	reservation := limiter.Reserve()
-	if wait := reservation.Delay(); wait <= maxWait {
-		select {
-		case <-time.After(wait):
-			return nil
-		case <-ctx.Done(): // the client disconnected
-		}
+	if wait := reservation.Delay(); wait <= maxWait && timeutil.Sleep(ctx, wait) {
+		return nil
 	}
 	reservation.Cancel()
 	return &errs.Error{

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -45,11 +46,9 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // the object may have been moved again
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, minHeartbeatGap) {
 			return errs.New(errs.Unknown, "move_timeout",
 				"The object %q is still moving to station %q.", object, to)
-		case <-time.After(minHeartbeatGap):
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -117,10 +118,8 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 			logged = now
 			log.Log(ctx, level, "cannot join the cluster yet; retrying", "at", s.Join, "error", err)
 		}
-		select {
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, joinRetryInterval) {
 			return nil, context.Cause(ctx)
-		case <-time.After(joinRetryInterval):
 		}
 	}
 }

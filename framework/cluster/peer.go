@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -114,10 +115,8 @@ func (o *peer) run() {
 			o.node.log.Warn("peer is not responding", "station", o.id, "error", err)
 		}
 		warned = !active && time.Since(o.startedAt) > peerTimeout
-		select {
-		case <-o.ctx.Done():
+		if !timeutil.Sleep(o.ctx, minHeartbeatGap) {
 			return
-		case <-time.After(minHeartbeatGap):
 		}
 		select {
 		case <-o.ctx.Done():

@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
@@ -232,10 +233,7 @@ func (v *Views) restoreUsage() []byte {
 // contents of usageFile.
 func (v *Views) saveUsage(ctx context.Context, saved []byte) {
 	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-time.After(saveEvery):
-		}
+		timeutil.Sleep(ctx, saveEvery)
 		usage := map[id.Object]model.Usage{}
 		for _, o := range v.fullest() {
 			if len(usage) == maxSaved || o.ratio < minSavedRatio {

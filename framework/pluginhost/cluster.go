@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/kernelside"
 	"github.com/dbbasic/station/sdk/plugin"
@@ -66,10 +67,8 @@ func (c *Cluster) Watch(ctx context.Context, after uint64) (cluster.Delta, error
 		if err == nil {
 			return news, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, watchPause) {
 			return cluster.Delta{}, ctx.Err()
-		case <-time.After(watchPause):
 		}
 	}
 }

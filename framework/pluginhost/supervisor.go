@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -189,10 +190,8 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 				wait = backoffMin
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 		wait = min(2*wait, backoffMax)
 		s.setStatus(func(st *Status) { st.Restarts++ })

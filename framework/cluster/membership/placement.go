@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -69,11 +70,9 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 		if own, known := at[station]; known && first.Position > 0 && own.Missing(first) == 0 {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
+		if !timeutil.Sleep(ctx, pollInterval) {
 			return errs.New(errs.Unavailable, "replica_behind",
 				"Station %q has not fully replicated the object %q yet. Run \"station status %[2]s\" to see its progress.", station, object)
-		case <-time.After(pollInterval):
 		}
 	}
 }

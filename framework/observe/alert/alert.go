@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/id"
@@ -86,10 +87,7 @@ func (a *Alerts) Run(ctx context.Context) {
 	defer a.sending.Wait()
 	for ctx.Err() == nil {
 		a.check(ctx)
-		select {
-		case <-ctx.Done():
-		case <-time.After(min(Every, a.Delay/6)):
-		}
+		timeutil.Sleep(ctx, min(Every, a.Delay/6))
 	}
 }
 

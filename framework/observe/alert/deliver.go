@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/outgoing/email"
 	"github.com/dbbasic/station/sdk/errs"
@@ -76,10 +77,7 @@ func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, uni
 		}
 		wait := min(max(pauses[i], after), pauses[len(pauses)-1]) // capped, because health checks pause until deliver returns
 		a.Log.Warn("alert delivery failed; retrying", "to", Redact(to), "wait", wait, "error", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait):
-		}
+		timeutil.Sleep(ctx, wait)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -71,10 +72,7 @@ func (m *Machine) Busy(ctx context.Context) time.Time {
 func (m *Machine) Watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		m.Load(ctx)
-		select {
-		case <-ctx.Done():
-		case <-time.After(10 * time.Second):
-		}
+		timeutil.Sleep(ctx, 10*time.Second)
 	}
 }
 
