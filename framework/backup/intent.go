@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
@@ -81,14 +80,7 @@ func wayBack(saved string) string {
 // backups for health. The tasks end when ctx is done or stop is called.
 func (m *Manager) Start(ctx context.Context) (stop func()) {
 	_ = m.Staging.Load(ctx) // the first backup must see the intent record; recoverLoop retries and logs a failure
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { m.recoverLoop(ctx) })
-	running.Go(func() { m.searchLoop(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
-	}
+	return timeutil.Background(ctx, m.recoverLoop, m.searchLoop)
 }
 
 func (m *Manager) recoverLoop(ctx context.Context) {

@@ -94,17 +94,11 @@ func (m *Manager) Resume(ctx context.Context) error {
 
 // Start calls Resume periodically until ctx is done or stop is called.
 func (m *Manager) Start(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
+	return timeutil.Background(ctx, func(ctx context.Context) {
 		for timeutil.Sleep(ctx, time.Second) {
 			_ = m.Resume(ctx) // HealthReasons reports the error
 		}
 	})
-	return func() {
-		cancel()
-		running.Wait()
-	}
 }
 
 func (m *Manager) setStuck(why error) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
@@ -79,12 +80,10 @@ func (v *Views) IsCritical(ctx context.Context) bool {
 // Watch starts sampling the CPU load, saving the objects' usage and, if there are recipients, sending alerts. Call it once, before
 // the station serves its peers. The returned stop function cancels these tasks and waits for them to finish.
 func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var tasks sync.WaitGroup
-	tasks.Go(func() { v.Machine.Watch(ctx) })
+	tasks := []func(context.Context){v.Machine.Watch}
 	if v.Data != "" {
 		saved := v.restoreUsage()
-		tasks.Go(func() { v.saveUsage(ctx, saved) })
+		tasks = append(tasks, func(ctx context.Context) { v.saveUsage(ctx, saved) })
 	}
 	if len(recipients) > 0 && !sending.Off {
 		v.alerts = alert.New(alert.Options{
@@ -96,12 +95,9 @@ func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Durat
 			Summarize: v.summarize,
 			Log:       v.Log,
 		})
-		tasks.Go(func() { v.alerts.Run(ctx) })
+		tasks = append(tasks, v.alerts.Run)
 	}
-	return func() {
-		cancel()
-		tasks.Wait()
-	}
+	return timeutil.Background(ctx, tasks...)
 }
 
 // healthRequest asks a station for its problems.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/instances/domains"
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -35,7 +36,7 @@ func (s *Server) createDomains() part {
 		return slices.Concat(slices.Collect(maps.Values(lists))...)
 	}
 	run := func(ctx context.Context) { s.Domains.Run(ctx, fromPeers) }
-	return part{start: func(ctx context.Context) func() { return background(ctx, run) }, health: s.checkDomains}
+	return part{start: func(ctx context.Context) func() { return timeutil.Background(ctx, run) }, health: s.checkDomains}
 }
 
 // siteURL implements kernel.Options.SiteURL.

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/workspace"
 )
 
@@ -15,7 +16,7 @@ func (s *Server) workspacePart() part {
 			load: func(ctx context.Context) error { return workspace.Seed(ctx, o) },
 			start: func(ctx context.Context) func() {
 				stored := s.Sources.All()
-				return background(ctx, func(ctx context.Context) { workspace.WarnIfIgnored(ctx, o.Folder, stored, s.log) })
+				return timeutil.Background(ctx, func(ctx context.Context) { workspace.WarnIfIgnored(ctx, o.Folder, stored, s.log) })
 			},
 		}
 	}
@@ -28,6 +29,6 @@ func (s *Server) workspacePart() part {
 			}
 			return err
 		},
-		start: func(ctx context.Context) func() { return background(ctx, w.Watch) },
+		start: func(ctx context.Context) func() { return timeutil.Background(ctx, w.Watch) },
 	}
 }

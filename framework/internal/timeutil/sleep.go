@@ -1,4 +1,4 @@
-// Package timeutil provides a sleep that a context can interrupt.
+// Package timeutil provides sleeps and background loops that a context can interrupt.
 package timeutil
 
 import (

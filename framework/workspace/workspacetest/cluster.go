@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -65,7 +66,7 @@ func (b *Station) openRegistry(log *slog.Logger) (r *registry.Registry, leave fu
 		Store: b.cluster, Station: b.ID, File: b.Dir + ".registry", Log: log, Active: func(id.Station) bool { return true },
 	})
 	b.Must(err)
-	return r, background(r.Run)
+	return r, timeutil.Background(context.Background(), r.Run)
 }
 
 // Has waits until the station and its workspace, if any, have the newest versions of the given objects.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/migrate"
@@ -153,21 +154,11 @@ func (b *Station) TryBoot() error {
 func (b *Station) Resume() {
 	stopSources, stopWatching := b.Start(context.Background()), func() {}
 	if b.Workspace != nil {
-		stopWatching = background(b.Workspace.Watch)
+		stopWatching = timeutil.Background(context.Background(), b.Workspace.Watch)
 	}
 	b.Pause = func() {
 		stopWatching()
 		stopSources()
-	}
-}
-
-func background(run func(context.Context)) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { run(ctx) })
-	return func() {
-		cancel()
-		running.Wait()
 	}
 }
 
