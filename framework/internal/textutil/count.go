@@ -6,7 +6,7 @@ import (
 )
 
 // Count formats a number followed by a noun with a regular plural, as in "1 key" or "2 keys".
-func Count(n int, noun string) string {
+func Count[N ~int | ~int64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -121,10 +122,7 @@ func Duration(d time.Duration) string {
 	case d >= time.Minute:
 		n, unit = d/time.Minute, "minute"
 	}
-	if n == 1 {
-		return "1 " + unit
-	}
-	return fmt.Sprintf("%d %ss", n, unit)
+	return textutil.Count(n, unit)
 }
 
 // EarlierReason reports the past failures of an object that is no longer failing.
