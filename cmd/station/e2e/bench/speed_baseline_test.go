@@ -17,7 +17,7 @@ var speedBase = flag.String("speed-base", "", "also compare the CPU time per req
 // The maximum CPU time per request, relative to the commit named by -speed-base.
 const (
 	maxHelloOverBase   = 1.10
-	maxCounterOverBase = 1.20
+	maxCounterOverBase = 1.10
 )
 
 // base compares the performance of the checkout with that of an earlier commit. Each of the two builds runs its own bundled scripts with

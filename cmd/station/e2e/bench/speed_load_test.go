@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -38,6 +39,7 @@ type traffic struct {
 	order       []int // indexes into requests; nil repeats the first request
 	connections int
 	host        string // the Host header; empty for the server's address
+	unique      bool   // gives every request a new URL
 }
 
 // only returns traffic that consists of GET requests for one path.
@@ -45,11 +47,33 @@ func only(path string, connections int) traffic {
 	return traffic{requests: []request{{http.MethodGet, path, ""}}, connections: connections}
 }
 
-func (w traffic) at(i int) request {
-	if w.order == nil {
-		return w.requests[0]
+// uncached is like only, but never repeats a URL, so the script runs for every request.
+func uncached(path string, connections int) traffic {
+	w := only(path, connections)
+	w.unique = true
+	return w
+}
+
+var uniquePaths atomic.Int64
+
+// uniquePath appends a query parameter with a new value, so that the station has no cached response for the result.
+func uniquePath(path string) string {
+	separator := "?"
+	if strings.Contains(path, "?") {
+		separator = "&"
 	}
-	return w.requests[w.order[i%len(w.order)]]
+	return fmt.Sprint(path, separator, "unique=", uniquePaths.Add(1))
+}
+
+func (w traffic) at(i int) request {
+	r := w.requests[0]
+	if w.order != nil {
+		r = w.requests[w.order[i%len(w.order)]]
+	}
+	if w.unique {
+		r.path = uniquePath(r.path)
+	}
+	return r
 }
 
 // outcome is the result of a run in which every response was a 200.
@@ -85,7 +109,8 @@ func generatorName(d time.Duration) string {
 	return "wrk (one thread)"
 }
 
-// wrkScript sends the requests in order and prints the results on one line.
+// wrkScript sends the requests in order and prints the results on one line. For unique URLs, it appends a serial number to the
+// parameter from uniquePath, which differs from run to run.
 const wrkScript = `
 local all, order, at = {}, {}, 0
 local threads = 0
@@ -98,6 +123,13 @@ function init()
   for n in ("%s"):gmatch("%%d+") do order[#order + 1] = tonumber(n) end
   at = first
   if #all == 1 then request = function() return all[1] end end
+  if %t then
+    local repeated, serial = request, 0
+    request = function()
+      serial = serial + 1
+      return (repeated():gsub(" HTTP/", "-" .. serial .. " HTTP/", 1))
+    end
+  end
 end
 function request()
   at = at %% #order + 1
@@ -115,13 +147,16 @@ func driveWrk(t *testing.T, url string, w traffic, d time.Duration) (outcome, er
 	var all, order strings.Builder
 	headers := fmt.Sprintf(`{ Host = %q, ["Content-Type"] = "application/json" }`, cmp.Or(w.host, strings.TrimPrefix(url, "http://")))
 	for _, r := range w.requests {
+		if w.unique {
+			r.path = uniquePath(r.path)
+		}
 		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, %s, [==[%s]==])\n", r.method, r.path, headers, r.body)
 	}
 	for _, n := range w.order {
 		fmt.Fprint(&order, n+1, " ")
 	}
 	script := filepath.Join(t.TempDir(), "traffic.lua")
-	if err := os.WriteFile(script, fmt.Appendf(nil, wrkScript, all.String(), order.String()), 0o600); err != nil {
+	if err := os.WriteFile(script, fmt.Appendf(nil, wrkScript, all.String(), order.String(), w.unique), 0o600); err != nil {
 		return outcome{}, err
 	}
 	out, err := exec.Command("wrk", "-t1", "-c", strconv.Itoa(w.connections), "-d", fmt.Sprintf("%ds", int(d.Seconds())),

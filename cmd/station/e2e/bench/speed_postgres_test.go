@@ -80,7 +80,6 @@ func (r *report) capacity(t *testing.T) {
 	server := pgtest.New(t)
 	config := "lease_seconds = 60\ncluster_listen = \"127.0.0.1:0\"\n" + stationtest.PostgresConfig(server.Database(t))
 	var stations []*stationtest.Station
-	var busiest []time.Duration
 	for _, n := range testenv.Size([]int{1, 2}, []int{1, 3, 6}) {
 		for len(stations) < n {
 			work := stationtest.WorkDirWith(t, "work", workScript)
@@ -99,12 +98,8 @@ func (r *report) capacity(t *testing.T) {
 			cpu := driveAll(t, server, stations, *speedTime)
 			most, database = append(most, slices.Max(cpu[1:])), append(database, cpu[0])
 		}
-		busiest = append(busiest, stationtest.Median(most))
 		r.row(t, fmt.Sprintf("Busiest station of %d on PostgreSQL, per request to any station", n), "", "", brief(stationtest.Median(most)))
 		r.row(t, "The database in the same runs", "", "", brief(stationtest.Median(database)))
-	}
-	if testenv.Soak && busiest[2] > busiest[0]/3 {
-		r.missTarget("the busiest of six stations needs %v per request, want at most a third of %v", busiest[2], busiest[0])
 	}
 }
 

@@ -63,7 +63,7 @@ func (r *report) queries(t *testing.T) {
 		{"search", "Search two fields of " + stationtest.FormatCount(members) + " members"},
 		{"sums", "Group and add up " + stationtest.FormatCount(invoices) + " invoices"},
 	} {
-		r.measure(t, benchCase{what: c.what, on: subjectOf(s), traffic: only("/objects/club?q="+c.q, 4)})
+		r.measure(t, benchCase{what: c.what, on: subjectOf(s), traffic: uncached("/objects/club?q="+c.q, 4)})
 	}
 	s.Shutdown()
 }
@@ -80,7 +80,7 @@ func (r *report) queryGrowth(t *testing.T) {
 		var rates [2]float64
 		for i := range objects {
 			i = (i + pair) % 2 // alternate which object goes first
-			c := benchCase{what: objects[i], on: subjectOf(s), traffic: only("/objects/"+objects[i]+"?q=page", 1), brief: true}
+			c := benchCase{what: objects[i], on: subjectOf(s), traffic: uncached("/objects/"+objects[i]+"?q=page", 1), brief: true}
 			rates[i] = r.run(t, c).rate()
 		}
 		ratios = append(ratios, rates[0]/rates[1])

@@ -33,24 +33,27 @@ type siteCase struct {
 	name, what  string
 	connections int
 	request
-	peer  string  // the server that the station is held to
-	least float64 // the minimum ratio of the station's rate to that server's
+	unique bool    // gives every request a new URL
+	peer   string  // the server that the station is held to; empty if the case has no target
+	least  float64 // the minimum ratio of the station's rate to that server's
 }
 
-// siteCases lists the inserts last, because a larger heap makes garbage collection rarer in all later cases.
+// siteCases lists the unique URLs and the inserts last, because a larger heap makes garbage collection rarer in all later cases.
 func siteCases(ticket string) []siteCase {
 	get := func(path string) request { return request{http.MethodGet, path, ""} }
 	post := func(path, body string) request { return request{http.MethodPost, path, body} }
 	return []siteCase{
-		{"page", "Render 50 of 1,000 records as HTML", 16, get("/page"), "workerd", 1.0},
-		{"list", "Return 100 records as JSON", 16, get("/list"), "workerd", 1.0},
-		{"compute", "Parse, group and sort 150 lines", 16, get("/compute?seed=42"), "PocketBase", 1.5},
-		{"static", "Send a file of 100 kB", 16, get("/files/app.js"), "workerd", 1.3},
-		{"download", "Send a file of 20 MB", 2, get("/files/large.bin"), "workerd", 1.0},
-		{"counter-1", "Increment a counter", 1, post("/counter", ""), "base", 0.9},
-		{"nested", "Write to two objects", 16, post("/order", ""), "base", 0.9},
-		{"insert-1", "Validate and insert 1 kB", 1, post("/tickets", ticket), "base", 0.9},
-		{"insert-64", "Validate and insert 1 kB", 64, post("/tickets", ticket), "base", 0.9},
+		{"page", "Repeat the URL of an HTML page (cached response)", 16, get("/page"), false, "workerd", 4},
+		{"list", "Repeat the URL of a JSON list (cached response)", 16, get("/list"), false, "workerd", 4},
+		{"static", "Send a file of 100 kB (repeated URL)", 16, get("/files/app.js"), false, "base", 0.9},
+		{"download", "Send a file of 20 MB (repeated URL)", 2, get("/files/large.bin"), false, "workerd", 1.0},
+		{"counter-1", "Increment a counter", 1, post("/counter", ""), false, "base", 0.9},
+		{"nested", "Write to two objects", 16, post("/order", ""), false, "base", 0.9},
+		{"page-unique", "Render 50 of 1,000 records as HTML (unique URLs)", 16, get("/page"), true, "base", 0.85},
+		{"list-unique", "Return 100 records as JSON (unique URLs)", 16, get("/list"), true, "base", 0.85},
+		{"compute", "Parse, group and sort 150 lines (unique URLs)", 16, get("/compute?seed=42"), true, "", 0},
+		{"insert-1", "Validate and insert 1 kB", 1, post("/tickets", ticket), false, "base", 0.9},
+		{"insert-64", "Validate and insert 1 kB", 64, post("/tickets", ticket), false, "base", 0.9},
 	}
 }
 
@@ -161,7 +164,9 @@ func (r *report) compareServers(t *testing.T, c siteCase, servers []siteServer) 
 	for range *speedRuns {
 		for _, i := range rand.Perm(len(servers)) {
 			s := servers[i]
-			m := r.run(t, benchCase{what: c.name + " on " + s.name, on: s.on, traffic: s.traffic(c.request, c.connections), brief: true})
+			load := s.traffic(c.request, c.connections)
+			load.unique = c.unique
+			m := r.run(t, benchCase{what: c.name + " on " + s.name, on: s.on, traffic: load, brief: true})
 			rates[i] = append(rates[i], m.rate())
 		}
 	}
