@@ -83,16 +83,10 @@ func (r *report) mixed(t *testing.T) {
 	n := sizes().mixed
 	scripts, paths := counters(t, "mixed", n)
 	s := stationtest.StartWithScripts(t, scripts...)
-	w := traffic{connections: 64}
+	w := traffic{connections: 64, order: mixedOrder(n)}
 	for _, path := range paths {
 		w.requests = append(w.requests, request{http.MethodGet, path, ""}, request{http.MethodGet, "/api" + path + "/state", ""})
 	}
-	rnd, sums := rand.New(rand.NewPCG(1, 2)), zipf(n)
-	for i := range 20_000 {
-		read := min(i%5, 1)
-		w.order = append(w.order, 2*draw(rnd, sums)+read)
-	}
-	rnd.Shuffle(len(w.order), func(i, j int) { w.order[i], w.order[j] = w.order[j], w.order[i] })
 	what := fmt.Sprintf("80%% reads, 20%% increments on %s counters (Zipf distribution)", stationtest.FormatCount(n))
 	r.measure(t, benchCase{what: what, on: subjectOf(s), traffic: w})
 	counted := stableCount(t, func() int { return countsOf(s, paths) })
@@ -100,6 +94,17 @@ func (r *report) mixed(t *testing.T) {
 		t.Errorf("invalid run: %d calls succeeded, but the counters total %d", called, counted)
 	}
 	s.Shutdown()
+}
+
+// mixedOrder returns the order of 80% reads and 20% writes for n objects. The requests must list a write and then a read for each object.
+func mixedOrder(n int) (order []int) {
+	rnd, sums := rand.New(rand.NewPCG(1, 2)), zipf(n)
+	for i := range 20_000 {
+		read := min(i%5, 1)
+		order = append(order, 2*draw(rnd, sums)+read)
+	}
+	rnd.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	return order
 }
 
 // zipf returns the cumulative weights of a Zipf distribution over n objects: 1, 1+1/2, 1+1/2+1/3 and so on.
@@ -300,11 +305,7 @@ func (r *report) memory(t *testing.T) {
 	go func() {
 		var most int64
 		for {
-			var now int64
-			for _, pid := range on.pids {
-				now += pssOf(pid)
-			}
-			most = max(most, now)
+			most = max(most, totalPSS(on.pids))
 			select {
 			case <-over:
 				peak <- most
@@ -322,9 +323,13 @@ func (r *report) memory(t *testing.T) {
 
 // pss returns the total proportional set size (PSS) of the station's processes in bytes, so shared pages are counted only once.
 // It returns 0 if the OS does not report PSS.
-func pss(s *stationtest.Station) (sum int64) {
+func pss(s *stationtest.Station) int64 {
 	s.T.Helper()
-	for _, pid := range s.PIDs() {
+	return totalPSS(s.PIDs())
+}
+
+func totalPSS(pids map[string]int) (sum int64) {
+	for _, pid := range pids {
 		sum += pssOf(pid)
 	}
 	return sum

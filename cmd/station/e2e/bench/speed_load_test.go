@@ -204,9 +204,14 @@ func driveGo(url string, w traffic, d time.Duration) (outcome, error) {
 	if err := errors.Join(faults...); err != nil {
 		return o, err
 	}
-	slices.Sort(all)
-	o.p50, o.p99 = all[len(all)/2], all[(len(all)*99+99)/100-1]
+	o.p50, o.p99 = percentiles(all)
 	return o, nil
+}
+
+// percentiles sorts the latencies and returns their median and 99th percentile.
+func percentiles(all []time.Duration) (p50, p99 time.Duration) {
+	slices.Sort(all)
+	return all[len(all)/2], all[(len(all)*99+99)/100-1]
 }
 
 // sendOver sends at least one request over connection n, continues until ctx is done, and returns the latency of each response.
@@ -216,12 +221,8 @@ func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Du
 	for i := n * 7919; ctx.Err() == nil || len(took) == 0; i++ {
 		r := w.at(i)
 		began := time.Now()
-		status, body, err := c.call(r)
-		if err == nil && status != http.StatusOK {
-			err = fmt.Errorf("%d %.300s", status, body)
-		}
-		if err != nil {
-			return took, fmt.Errorf("%s %s: %w", r.method, r.path, err)
+		if _, err := c.fetch(r); err != nil {
+			return took, err
 		}
 		took = append(took, time.Since(began))
 	}
@@ -276,6 +277,18 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 		c.close()
 	}
 	return res.StatusCode, body, nil
+}
+
+// fetch is like call, but returns an error for any status other than 200.
+func (c *caller) fetch(r request) ([]byte, error) {
+	status, body, err := c.call(r)
+	if err == nil && status != http.StatusOK {
+		err = fmt.Errorf("%d %.300s", status, body)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", r.method, r.path, err)
+	}
+	return body, nil
 }
 
 func (c *caller) close() {

@@ -105,6 +105,7 @@ type siteServer struct {
 	name, version string
 	on            *subject
 	paths         map[string]string // the paths that this server spells differently
+	stop          func()
 }
 
 func (s siteServer) traffic(r request, connections int) traffic {
@@ -224,13 +225,13 @@ func startSiteServers(t *testing.T, data siteData) []siteServer {
 			media := map[string]string{".js": "text/javascript", ".bin": "application/octet-stream"}[filepath.Ext(name)]
 			s.Exchange("PUT", "/api/objects/site/files/"+name, strings.NewReader(content), http.StatusCreated, "Content-Type", media)
 		}
-		return siteServer{name: name, version: version, on: subjectOf(s)}
+		return siteServer{name: name, version: version, on: subjectOf(s), stop: func() { s.Shutdown() }}
 	}
 	servers := []siteServer{station("station", "", func(work string) *stationtest.Station { return stationtest.LaunchIn(t, work) })}
 	if *workerdPath != "" {
-		work, addr := t.TempDir(), stationtest.FreeAddress(t)
+		work := t.TempDir()
 		copySite(t, "workerd", work, peerFiles(t, data, "export { report };"))
-		servers = append(servers, startPeer(t, "workerd", *workerdPath, work, addr, "config.capnp", "--socket-addr=http="+addr))
+		servers = append(servers, startWorkerd(t, work))
 	}
 	if *pocketBasePath != "" {
 		work, addr := t.TempDir(), stationtest.FreeAddress(t)
@@ -278,13 +279,18 @@ func copySite(t *testing.T, server, dir string, files map[string]string) {
 	}
 }
 
+func startWorkerd(t *testing.T, work string) siteServer {
+	addr := stationtest.FreeAddress(t)
+	return startPeer(t, "workerd", *workerdPath, work, addr, "config.capnp", "--socket-addr=http="+addr)
+}
+
 // startPeer runs "program serve" in the folder work, and waits until it serves the site at addr.
 func startPeer(t *testing.T, name, program, work, addr string, args ...string) siteServer {
 	version, err := exec.Command(program, "--version").Output()
 	if err != nil {
 		t.Fatalf("%s --version: %v", program, err)
 	}
-	if err := os.Mkdir(filepath.Join(work, "data"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(work, "data"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.Command(program, append([]string{"serve"}, args...)...)
@@ -295,6 +301,10 @@ func startPeer(t *testing.T, name, program, work, addr string, args ...string) s
 	s := siteServer{
 		name: name, version: ", " + name + " " + words[len(words)-1],
 		on: &subject{url: "http://" + addr, pids: map[string]int{"all": cmd.Process.Pid}},
+		stop: func() {
+			_ = cmd.Process.Kill() // fails only if the server has exited
+			_ = cmd.Wait()         // reports the signal
+		},
 	}
 	stationtest.Until(t, name+" serves the site", func() bool {
 		status, _, _ := s.call(request{http.MethodGet, "/page", ""}) // fails until the server listens

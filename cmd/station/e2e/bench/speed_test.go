@@ -66,6 +66,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("nested", r.nested)
 	t.Run("sockets", r.sockets)
 	t.Run("site", r.site)
+	t.Run("many", r.many)
+	t.Run("fanout", r.fanout)
 	t.Run("forwarded", r.forwarded)
 	t.Run("replicated", r.replicated)
 	t.Run("history", r.history)
