@@ -227,6 +227,8 @@ function tokens(batch) state.set("code", "new") old(batch) end`)
 		for _, flags := range []string{"", "--prefix text", "--prefix text --skip-conflicts"} {
 			a.run("! station undo $ID --version 2 --yes "+flags, "this request is open")
 		}
+		a.run("! station undo 'chat:*' --version 2 --yes", a.id+": The state was not changed because of 1 conflict")
+		a.run("station state get $ID code", "new")
 		a.run("station rollback chat 1 --yes", "")
 		close(a.awaitMore().end)
 		a.awaitDone("200", 1)
