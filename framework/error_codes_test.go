@@ -42,6 +42,7 @@ var publicCodes = map[string]map[string]string{
 		"too_many_tokens":     "The station already has the maximum number of tokens.",
 		"unauthorized":        "The request needs a token.",
 		"cross_origin":        "A request from another site tried to access something that is not public, or to open a WebSocket.",
+		"not_watchable":       "A watched route had an effect outside its object, or would have written in a rerun.",
 		"no_message_function": "A WebSocket sent a message, but its subscription has no `message` option.",
 		"listener_closed":     "A WebSocket message arrived after its connection was closed, and did not run.",
 		"operators_only":      "Only an operator who is connected directly to the station can make this request.",

@@ -44,6 +44,7 @@ func (s *station) follow(t *testing.T, target string, headers ...string) *eventR
 		r.Header.Add(name, value)
 	}
 	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
+	r.RemoteAddr = cmp.Or(r.Header.Get("Remote-Address"), r.RemoteAddr)
 	out, in := io.Pipe()
 	w := &pipe{in, http.Header{}, make(chan struct{})}
 	var serving sync.WaitGroup

@@ -2,10 +2,12 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"path"
 	"strings"
 	"time"
 
@@ -20,7 +22,8 @@ const liveQueryHeader = "X-Station-Live-Query"
 
 // wantsStream reports whether a request asks for events. It becomes a live query if its route returns an ordinary response.
 func wantsStream(r *http.Request) bool {
-	return r.Method == http.MethodGet && !hasBody(r) && (transport.IsWebSocket(r) || strings.EqualFold(first(r, "Accept"), "text/event-stream"))
+	asks := transport.IsWebSocket(r) || strings.HasPrefix(first(r, "Accept"), "text/event-stream")
+	return asks && r.Method == http.MethodGet && !hasBody(r)
 }
 
 // describesBody reports whether a header applies only to the first result of a live query.
@@ -30,6 +33,12 @@ func describesBody(f model.Field) bool {
 
 // rerun implements readset.InvokeFunc.
 func (x invoker) rerun(ctx context.Context, c model.Call) (_ model.Result, err error) {
+	if site := x.Guard.Absent; site != "" { // a guard's listener would notice a new version of its site
+		mounts, guarded, err := x.sites.Mounts(ctx, site)
+		if err != nil || guarded || mounts[path.Dir(c.Mount)] != c.Object.Script() {
+			return model.Result{}, cmp.Or(err, context.Canceled)
+		}
+	}
 	c.Header = x.headers()
 	c.Query, err = parseFields(c.RawQuery, "query")
 	if err != nil {

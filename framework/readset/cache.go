@@ -60,17 +60,18 @@ func (s *Station) repeated(key []byte) bool {
 
 // cache holds one object's cached responses, and the read sets of those and of its watchers.
 type cache struct {
-	station *Station
-	rested  time.Time    // see rest; guarded by the object's turn
-	sent    atomic.Int64 // the cost of the results that were sent since the last turn, in nanoseconds
+	station  *Station
+	fetching atomic.Int32 // see turn.fetching
 
 	mu        sync.Mutex
 	responses map[string]*response // by request key
 	bytes     int
-	index     *index  // nil until a call is recorded
-	runs      uint64  // number of the newest read set
-	running   int     // calls that are being recorded
-	latest    *change // the end of the list that those calls will read
+	index     *index    // nil until a call is recorded
+	runs      uint64    // number of the newest read set
+	running   int       // calls that are being recorded
+	latest    *change   // the end of the list that those calls will read
+	rested    time.Time // see rest
+	variables bool      // a call has changed a VM
 }
 
 // change is an element of the list of commits that were made while calls were detached.
@@ -141,8 +142,12 @@ func (c *cache) Call(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r mode
 	default:
 		return run(ctx, vm, tx, r)
 	}
-	if w != nil && err == nil {
+	switch {
+	case w == nil, err != nil:
+	case !r.Call.Guard:
 		w.accept(&r.Call, &result)
+	case r.Call.Rerun:
+		err = w.acceptGuard(tx, &result)
 	}
 	return result, err
 }
@@ -154,6 +159,7 @@ func (c *cache) noteVariables(vm kernel.VM) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.variables = true
 	if c.index != nil {
 		c.apply([]string{keyspace.Migration}) // see record
 	}
@@ -188,9 +194,6 @@ func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r mo
 	if !vm.Unchanged() { // its variables may hold the value of any key
 		set.reads = everything
 	}
-	if result.Reuse != model.Cacheable {
-		set.endBy(time.Now().Add(pollTime))
-	}
 	reusable := result.Reuse == model.Cacheable || result.Reuse == model.Shared && r.Call.Rerun
 	if reusable || w != nil {
 		set.endWithKeys(tx)
@@ -200,6 +203,9 @@ func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r mo
 	c.running--
 	if err != nil {
 		return result, err
+	}
+	if result.Reuse != model.Cacheable || c.variables { // a detached call may bring a changed VM back
+		set.endBy(time.Now().Add(pollTime))
 	}
 	for missed := seen.next; missed != nil; missed = missed.next {
 		reusable = reusable && !missed.all

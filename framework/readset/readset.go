@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/query"
+	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -218,17 +219,25 @@ func (r recorder) EachFile(ctx context.Context, from string, yield func(storage.
 
 // errEffect stops a rerun. The kernel logs it as a warning.
 var errEffect = &errs.Error{Kind: errs.Refused, Status: 400, Code: "not_watchable",
-	Message: "The live query has ended, because its route writes, sets a cookie or has an outside effect. Move that to a POST route."}
+	Message: "A live query has ended, because repeating this call would write, set a cookie or have an outside effect."}
 
 // readOnly is the transaction of a rerun. It prevents the effects that kernel.CallTx.Discard cannot take back.
 type readOnly struct {
 	kernel.CallTx
-	stopped bool // a nested call has ended with errEffect, which the script may ignore
+	watch   *Watch // nil in a nested call
+	stopped bool   // a nested call has ended with errEffect, which the script may ignore
 }
 
 func (*readOnly) LockForWrite() error       { return errEffect }
 func (*readOnly) AllowEmails(_, _ int) bool { return true }
 func (*readOnly) EmailRefused(string)       {}
+
+func (r *readOnly) Fetch(ctx context.Context, request *outgoing.Request) (outgoing.Response, error) {
+	if r.watch != nil {
+		defer r.watch.turn.fetching()()
+	}
+	return r.CallTx.Fetch(ctx, request)
+}
 
 func (r *readOnly) Invoke(c model.Call) (model.Result, error) {
 	c.Rerun = true
@@ -243,6 +252,7 @@ func run(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r model.Request) (
 		return vm.Call(ctx, tx, r)
 	}
 	limited := &readOnly{CallTx: tx}
+	limited.watch, _ = r.Call.Watch.(*Watch)
 	result, err := vm.Call(ctx, limited, r)
 	wrote := tx.Discard() || slices.ContainsFunc(result.Header, func(f model.Field) bool { return f.Name == "Set-Cookie" })
 	if (wrote || limited.stopped) && !vm.Unchanged() { // its variables may reflect the changes

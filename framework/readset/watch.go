@@ -6,29 +6,29 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"net/http"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/transport"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 const (
-	minInterval = 100 * time.Millisecond // between two results for one watcher
-	sendCost    = 500 * time.Microsecond // limits an object to 2,000 results per second; more would delay the responses to its writers
-	byteCost    = 10 * time.Nanosecond   // the same for large results
-	idleTime    = 30 * time.Millisecond  // a rerun that has not yielded for this long is waiting; see model.Request.Yield
+	minInterval   = 100 * time.Millisecond // between two results for one watcher
+	sendCost      = 500 * time.Microsecond // limits an object to 2,000 results per second; more would delay the responses to its writers
+	byteCost      = 10 * time.Nanosecond   // the same for large results
+	guardInterval = time.Second            // replaces minInterval for a guard, which also runs before each result
 )
 
-// ErrEnded means that a watched route no longer returns a result that can be sent, or that a guard's answer has changed.
-var ErrEnded = errs.New(errs.Conflict, "", "The live query has ended.")
+// errEnded means that a watched route no longer returns a result that can be sent, or that a guard's answer has changed.
+var errEnded = errs.New(errs.Conflict, "", "The live query has ended.")
 
 // InvokeFunc runs a call, like kernel.Dispatcher.Invoke.
 type InvokeFunc func(context.Context, model.Call) (model.Result, error)
@@ -73,10 +73,6 @@ func (w *Watch) follow(c *cache, set *readSet) {
 
 // accept marks a result that can be watched. The kernel then subscribes the first call's listener, only so that the hub can close it.
 func (w *Watch) accept(c *model.Call, r *model.Result) {
-	if c.Guard {
-		r.Watched = r.Passed && c.Rerun // the first call's listener may also stand in for a subscription
-		return
-	}
 	isStream := strings.HasPrefix(mediaType(r), "text/event-stream")
 	r.Watched = r.Status == http.StatusOK && r.File == nil && r.Topics == nil && !isStream && utf8.Valid(r.Body)
 	if c.Rerun {
@@ -86,6 +82,15 @@ func (w *Watch) accept(c *model.Call, r *model.Result) {
 	if r.Watched {
 		r.Topics, c.Listener.Revoke = append([]string{}, r.Attached...), w.revoke
 	}
+}
+
+// acceptGuard marks the result of a guard's rerun if the answer is the same.
+func (w *Watch) acceptGuard(tx model.Object, r *model.Result) error {
+	r.Watched = r.Passed && sha256.Sum256(eventData(r)) == w.sum
+	if r.Passed && !r.Watched {
+		return tx.Log(storage.Info, "a live query has ended, because object.before now stores different fields in call", nil)
+	}
+	return nil
 }
 
 func mediaType(r *model.Result) string {
@@ -99,11 +104,10 @@ func mediaType(r *model.Result) string {
 func eventData(r *model.Result) []byte {
 	var line bytes.Buffer
 	if media, _, _ := strings.Cut(mediaType(r), ";"); !strings.HasSuffix(media, "json") || json.Compact(&line, r.Body) != nil {
-		e := json.NewEncoder(&line)
-		e.SetEscapeHTML(false)
-		_ = e.Encode(string(r.Body)) // encoding a string cannot fail
+		text, _ := textutil.JSON(string(r.Body)) // encoding a string cannot fail
+		return text
 	}
-	return bytes.TrimSpace(line.Bytes())
+	return line.Bytes()
 }
 
 // Start takes the first call's result, and returns the data of the start event. It returns errs.Invalid (not_watchable) if a route has had
@@ -112,8 +116,9 @@ func (w *Watch) Start(r *model.Result) ([]byte, error) {
 	if r.External && !w.call.Guard {
 		return nil, errs.New(errs.Invalid, errEffect.Code, "This route has effects outside its object, so it cannot be watched.")
 	}
-	w.sum = sha256.Sum256(r.Body)
-	return eventData(r), nil
+	data := eventData(r)
+	w.sum = sha256.Sum256(data)
+	return data, nil
 }
 
 // Next waits until the result differs from the last one, and returns its event data. Any error ends the live query. The error is
@@ -122,8 +127,12 @@ func (w *Watch) Next(ctx context.Context) (data []byte, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(w.revoked, cancel)()
+	interval := minInterval
+	if w.call.Guard {
+		interval = guardInterval
+	}
 	for data == nil && err == nil {
-		timeutil.Sleep(ctx, minInterval)
+		timeutil.Sleep(ctx, interval)
 		if w.awaitChange(ctx) {
 			data, err = w.Refresh(ctx)
 		}
@@ -164,20 +173,21 @@ func (w *Watch) Refresh(ctx context.Context) ([]byte, error) {
 		timeutil.Sleep(ctx, time.Second)
 		r, err = w.rerun(ctx)
 	}
-	sum := sha256.Sum256(r.Body)
+	data := eventData(&r)
+	sum := sha256.Sum256(data)
 	switch {
 	case w.revoked.Err() != nil || ctx.Err() != nil:
 		return nil, context.Canceled
 	case err != nil:
 		return nil, err
-	case !r.Watched, w.call.Guard && sum != w.sum:
-		return nil, ErrEnded
+	case !r.Watched:
+		return nil, errEnded
 	case sum == w.sum:
 		return nil, nil
 	}
 	w.sum = sum
-	w.cache.sent.Add(int64(sendCost + byteCost*time.Duration(len(r.Body))))
-	return eventData(&r), nil
+	w.cache.rest(sendCost+byteCost*time.Duration(len(data)), 0)
+	return data, nil
 }
 
 func (w *Watch) rerun(ctx context.Context) (_ model.Result, err error) {
@@ -207,74 +217,4 @@ func (w *Watch) Close() {
 		w.cache.index.release(w.set)
 		w.cache = nil
 	}
-}
-
-// turn is the permission for one rerun.
-type turn struct {
-	cache  *cache
-	idle   *time.Timer   // gives up the core
-	took   time.Duration // the script's running time
-	unlock []func()      // nil once the turn has ended
-}
-
-// takeTurn waits until a rerun may start. Each client address has at most one rerun in the later queues, so addresses take turns. Each
-// object has at most one in its mailbox, so a writer waits for at most one.
-func (c *cache) takeTurn(ctx context.Context, object id.Object, client netip.Addr) (_ *turn, err error) {
-	s, t := c.station, &turn{cache: c}
-	defer func() {
-		if err != nil {
-			t.release()
-		}
-	}()
-	unlock, err := s.clients.Lock(ctx, id.Object(transport.ClientKey(client).String()))
-	if err != nil {
-		return nil, err
-	}
-	t.unlock = append(t.unlock, unlock)
-	unlock, err = s.objects.Lock(ctx, object)
-	if err != nil {
-		return nil, err
-	}
-	t.unlock = append(t.unlock, unlock)
-	c.rest(time.Duration(c.sent.Swap(0)))
-	if pause := time.Until(c.rested); pause > time.Millisecond { // shorter pauses add up
-		timeutil.Sleep(ctx, pause)
-	}
-	if err := s.cores.Acquire(ctx, 1); err != nil {
-		return nil, err
-	}
-	unlock = sync.OnceFunc(func() { s.cores.Release(1) })
-	t.unlock, t.idle = append(t.unlock, unlock), time.AfterFunc(idleTime, unlock)
-	return t, nil
-}
-
-// rest postpones the object's next rerun. The caller has the object's turn.
-func (c *cache) rest(d time.Duration) {
-	c.rested = time.Now().Add(max(0, time.Until(c.rested)) + d)
-}
-
-// computing returns a model.Request.Yield that keeps the turn's core.
-func (t *turn) computing(yield func()) func() {
-	return func() {
-		t.idle.Stop()
-		yield()
-		t.idle.Reset(idleTime)
-	}
-}
-
-// end ends the turn, unless it has already ended. The object rests for as long as the rerun took, which leaves other calls half of its time.
-func (t *turn) end() {
-	t.idle.Stop()
-	if t.unlock != nil {
-		t.cache.rested = t.cache.rested.Add(t.took) // an earlier pause is still due
-		t.cache.rest(t.took)
-		t.release()
-	}
-}
-
-func (t *turn) release() {
-	for _, unlock := range slices.Backward(t.unlock) {
-		unlock()
-	}
-	t.unlock = nil
 }

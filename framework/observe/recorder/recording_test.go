@@ -9,7 +9,7 @@ import (
 )
 
 // notCopied lists the fields that a replay must not inherit.
-var notCopied = map[string]bool{"Station": true, "Deadline": true, "Job": true, "Upload": true}
+var notCopied = map[string]bool{"Station": true, "Deadline": true, "Job": true, "Upload": true, "Rerun": true}
 
 // fill sets all fields of a value, recursively.
 func fill(v reflect.Value) {

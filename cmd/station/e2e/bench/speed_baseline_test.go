@@ -35,7 +35,7 @@ func (r *report) base(t *testing.T) {
 	} {
 		r.comparePairs(t, "CPU time of "+c.what+", relative to commit "+*speedBase, testenv.Size(1, 20), c.most, func(i int) measured {
 			what := c.what + []string{" at " + *speedBase, " in the checkout"}[i]
-			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: only(c.path, 64), brief: true})
+			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: uncached(c.path, 64), brief: true})
 		})
 	}
 	for _, s := range stations {

@@ -37,7 +37,7 @@ func (r *report) forwarded(t *testing.T) {
 	}
 	var cases [2]benchCase
 	for i, what := range []string{"hello at its home", "hello through another station"} {
-		cases[i] = benchCase{what: what, on: &subject{on[i].url, pids, on[i].responses}, traffic: only("/objects/"+object, 64)}
+		cases[i] = benchCase{what: what, on: &subject{on[i].url, pids, on[i].responses}, traffic: uncached("/objects/"+object, 64)}
 	}
 	r.compareCPU(t, "CPU time of a forwarded call, relative to a direct one", cases, maxForwarded)
 }

@@ -52,7 +52,7 @@ func (r *report) sockets(t *testing.T) {
 	r.addValue(t, "Memory per idle WebSocket, with "+stationtest.FormatCount(len(all))+" open", fmt.Sprintf("%d KiB", each))
 
 	other := stationtest.StartWithScripts(t)
-	hello := benchCase{what: "hello", on: subjectOf(other), traffic: only(stationtest.HelloPath, 64), brief: true}
+	hello := benchCase{what: "hello", on: subjectOf(other), traffic: uncached(stationtest.HelloPath, 64), brief: true}
 	var costs []time.Duration
 	var ratios []float64
 	for range *speedRuns {

@@ -37,7 +37,8 @@ func TestSpeed(t *testing.T) {
 	plain := startBare(t)
 	t.Run("hello", func(t *testing.T) {
 		s := stationtest.StartWithScripts(t)
-		r.measure(t, benchCase{what: "Call the hello object", on: subjectOf(s), baseline: plain, traffic: only(stationtest.HelloPath, 64)})
+		hello := uncached(stationtest.HelloPath, 64)
+		r.measure(t, benchCase{what: "Call the hello object", on: subjectOf(s), baseline: plain, traffic: hello})
 		s.Shutdown()
 	})
 	for _, n := range []int{1, 16, 64} {
@@ -189,7 +190,7 @@ func (r *report) measure(t *testing.T, c benchCase) {
 	for range *speedRuns {
 		runs = append(runs, r.run(t, c))
 		if c.baseline != nil {
-			beside = append(beside, r.run(t, benchCase{what: "net/http", on: c.baseline, traffic: only("/", c.traffic.connections)}))
+			beside = append(beside, r.run(t, benchCase{what: "net/http", on: c.baseline, traffic: uncached("/", c.traffic.connections)}))
 		}
 	}
 	r.rate(t, c.what, runs)
