@@ -99,7 +99,7 @@ func (s *readSet) invalidate() {
 // changedNames returns the names of the reads that a commit affects.
 func changedNames(c *storage.Commit) (names []string) {
 	for i := range c.State {
-		key := strings.TrimPrefix(c.State[i].Key, keyspace.Expiry) // writing the same value can change only the expiration time
+		key := strings.TrimPrefix(c.State[i].Key, keyspace.Expiry) // an expiration time counts as its key
 		if !keyspace.IsReserved(key) || keyspace.IsMigration(key) {
 			names = append(names, key)
 		}

@@ -266,7 +266,7 @@ func badConnections() []badRequest {
 		fine("100-continue", requestOf("POST", "/objects/still", "x=1", "Expect: 100-continue"), 200),
 		bad("100-continue for a body that is too large", post("", "Expect: 100-continue", "Content-Length: 9000000"), 413, "too_large"),
 		bad("100-continue from another site", post("", "Expect: 100-continue", "Content-Length: 3", "Origin: null"), 403, "cross_origin"),
-		fine("an upgrade to a web socket with an invalid key",
+		plain("an upgrade to a web socket with an invalid key",
 			getOf("/objects/still", "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Key: eA==", "Sec-WebSocket-Version: 13"),
 			400),
 		fine("an upgrade to HTTP/2",
