@@ -181,7 +181,7 @@ func TestNotWatchable(t *testing.T) {
 
 // TestSlowLiveQuery checks a route that detaches after its read, while the last write overtakes it.
 func TestSlowLiveQuery(t *testing.T) {
-	s := open(t, "a.lua", watched(`local n = state.get("n", 0) for _ = 1, 2e6 do end return n`))
+	s := open(t, "a.lua", watched(`local n = state.get("n", 0) for _ = 1, 1e6 do end return n`))
 	stream := s.follow(t, "/objects/a", streamed)
 	for last := 2; last <= 6; last += 2 {
 		s.set(t, "a", "n", last-1)

@@ -122,7 +122,7 @@ func TestStringHandlers(t *testing.T) {
 		vm := load(t, `route("GET `+path+`", "some text")`)
 		for range 2 {
 			res, err := callPath(vm, "GET "+strings.ReplaceAll(path, "{x...}", "y"))
-			if d := cmp.Diff(model.Result{Status: 200, Body: []byte("some text"), Header: []model.Field{
+			if d := cmp.Diff(model.Result{Reuse: model.Cacheable, Status: 200, Body: []byte("some text"), Header: []model.Field{
 				{Name: "Content-Type", Value: want}, {Name: "Etag", Value: `"` + storage.Hash([]byte("some text")) + `"`},
 			}}, res); err != nil || d != "" {
 				t.Errorf("%s: %v\n%s", path, err, d)

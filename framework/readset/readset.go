@@ -217,8 +217,10 @@ func (r recorder) EachFile(ctx context.Context, from string, yield func(storage.
 	return r.CallTx.EachFile(ctx, from, yield)
 }
 
+const notWatchable = "not_watchable"
+
 // errEffect stops a rerun. The kernel logs it as a warning.
-var errEffect = &errs.Error{Kind: errs.Refused, Status: 400, Code: "not_watchable",
+var errEffect = &errs.Error{Kind: errs.Refused, Status: 400, Code: notWatchable,
 	Message: "A live query has ended, because repeating this call would write, set a cookie or have an outside effect."}
 
 // readOnly is the transaction of a rerun. It prevents the effects that kernel.CallTx.Discard cannot take back.
@@ -242,7 +244,7 @@ func (r *readOnly) Fetch(ctx context.Context, request *outgoing.Request) (outgoi
 func (r *readOnly) Invoke(c model.Call) (model.Result, error) {
 	c.Rerun = true
 	result, err := r.CallTx.Invoke(c)
-	r.stopped = r.stopped || err != nil && errs.From(err).Code == errEffect.Code
+	r.stopped = r.stopped || err != nil && errs.From(err).Code == notWatchable
 	return result, err
 }
 

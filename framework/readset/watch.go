@@ -27,7 +27,7 @@ const (
 	guardInterval = time.Second            // replaces minInterval for a guard, which also runs before each result
 )
 
-// errEnded means that a watched route no longer returns a result that can be sent, or that a guard's answer has changed.
+// errEnded means that a watched route no longer returns a result that can be sent, or that a guard's decision has changed.
 var errEnded = errs.New(errs.Conflict, "", "The live query has ended.")
 
 // InvokeFunc runs a call, like kernel.Dispatcher.Invoke.
@@ -84,7 +84,7 @@ func (w *Watch) accept(c *model.Call, r *model.Result) {
 	}
 }
 
-// acceptGuard marks the result of a guard's rerun if the answer is the same.
+// acceptGuard marks the result of a guard's rerun if it passes the same fields.
 func (w *Watch) acceptGuard(tx model.Object, r *model.Result) error {
 	r.Watched = r.Passed && sha256.Sum256(eventData(r)) == w.sum
 	if r.Passed && !r.Watched {
@@ -114,7 +114,7 @@ func eventData(r *model.Result) []byte {
 // an effect outside its object.
 func (w *Watch) Start(r *model.Result) ([]byte, error) {
 	if r.External && !w.call.Guard {
-		return nil, errs.New(errs.Invalid, errEffect.Code, "This route has effects outside its object, so it cannot be watched.")
+		return nil, errs.New(errs.Invalid, notWatchable, "This route has effects outside its object, so it cannot be watched.")
 	}
 	data := eventData(r)
 	w.sum = sha256.Sum256(data)

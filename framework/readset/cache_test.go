@@ -1,0 +1,79 @@
+package readset
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/model/keyspace"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// fakeVM reads the key "a". A POST changes the VM.
+type fakeVM struct {
+	kernel.VM
+	changed bool
+}
+
+func (vm *fakeVM) Unchanged() bool { return !vm.changed }
+func (*fakeVM) Spent() bool        { return false }
+
+func (vm *fakeVM) Call(_ context.Context, o model.Object, r model.Request) (model.Result, error) {
+	o.Get("a")
+	vm.changed = vm.changed || r.Call.Method == "POST"
+	return model.Result{Status: 200, Reuse: model.Cacheable}, nil
+}
+
+type fakeTx struct{ kernel.CallTx }
+
+func (fakeTx) Get(string) ([]byte, bool)             { return nil, false }
+func (fakeTx) Now() time.Time                        { return time.Now() }
+func (fakeTx) Expiring(func(string, time.Time) bool) {}
+
+// hits reports whether the last of n calls receives a cached response.
+func hits(t *testing.T, c kernel.Cache, vm kernel.VM, call model.Call, n int) (cached bool) {
+	t.Helper()
+	for range n {
+		r, err := c.Call(t.Context(), vm, fakeTx{}, model.Request{Call: call, Redact: new([]string)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cached = r.Cached
+	}
+	return cached
+}
+
+func TestCommitInvalidatesOnlyReaders(t *testing.T) {
+	for key, kept := range map[string]bool{
+		"a": false, "ab": true, keyspace.Expiry + "a": false, keyspace.Migration + "first": false, keyspace.History + "a": true,
+	} {
+		c, get := New().NewCache(), model.Call{Method: "GET"}
+		hits(t, c, &fakeVM{}, get, 2)
+		c.Changed(&storage.Commit{State: []storage.StateChange{{Key: key}}})
+		if got := hits(t, c, &fakeVM{}, get, 1); got != kept {
+			t.Errorf("after a change to %q: cached is %t", key, got)
+		}
+	}
+}
+
+// TestTwoVMs checks an object that uses a fresh VM while a detached call has its changed one.
+func TestTwoVMs(t *testing.T) {
+	c, changed, get := New().NewCache(), &fakeVM{}, model.Call{Method: "GET", Listener: &events.Listener{}}
+	hits(t, c, changed, model.Call{Method: "POST"}, 1)
+	if !hits(t, c, &fakeVM{}, get, 3) || hits(t, c, changed, get, 1) {
+		t.Error("want a cached response for the fresh VM only")
+	}
+	w := NewWatch(&get, nil)
+	hits(t, c, &fakeVM{}, get, 1)
+	if w.set.until.IsZero() {
+		t.Error("the watcher would never see the changed VM")
+	}
+	w.Close()
+	c.Changed(nil)
+	if n := c.(*cache).index.readers.Len(); n > 0 || c.Size() > 0 {
+		t.Errorf("%d reads and %d bytes are left", n, c.Size())
+	}
+}
