@@ -92,7 +92,8 @@ type response struct {
 
 // isRead reports whether a request key describes everything that a call passes to a script whose result is not model.Personal.
 func isRead(c *model.Call) bool {
-	return (c.Method == http.MethodGet || c.Method == http.MethodHead) && !c.Guard && len(c.Body)+len(c.Form)+len(c.Uploads)+len(c.Chain) == 0
+	hasBody := len(c.Body)+len(c.Form)+len(c.Uploads) > 0
+	return (c.Method == http.MethodGet || c.Method == http.MethodHead) && !hasBody && !c.Guard && len(c.Chain) == 0
 }
 
 // appendKey appends a call's request key.

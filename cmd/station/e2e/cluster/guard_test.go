@@ -33,13 +33,15 @@ func TestGuardAcrossHomes(t *testing.T) {
 // TestCachedResponseAfterMove checks that a station does not use the responses that it cached before another home changed the object.
 func TestCachedResponseAfterMove(t *testing.T) {
 	c := stationtest.NewCluster(t, 3)
-	c.SaveSource(t, c.Members[0], "score", `function GET() return state.get("n", 0) end function POST() return state.incr("n") end`)
+	c.SaveSource(t, c.Members[0], "score", `function GET() return state.get("n", 0) end
+		function POST() return "up" end
+		function PUT() return state.incr("n") end`)
 	url, score := c.Members[2].URL+"/objects/score", "0"
 	for i := range 4 {
 		c.Move(t, "score", c.Members[i%2])
 		c.AwaitServing(t, c.Members[i%2], "score")
 		watcher := stationtest.Connect(t, url).Want(score)
-		score = stationtest.Send(t, stationtest.LoopbackClient(), "POST", url, "", nil).Body
+		score = stationtest.Send(t, stationtest.LoopbackClient(), "PUT", url, "", nil).Body
 		watcher.Want(score) // caches the response
 	}
 }
