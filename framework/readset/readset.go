@@ -40,6 +40,8 @@ type readSet struct {
 	until   time.Time     // when the result may change without a commit; zero if never
 	stale   chan struct{} // closed when a commit changes one of the reads
 	holders int           // cached responses and watches; the set is in the index while it has any
+
+	external bool // the run is known to have had an effect outside its object
 }
 
 func (s *readSet) add(name string, prefix bool) {
@@ -215,6 +217,17 @@ func (r recorder) File(ctx context.Context, name string) (storage.File, bool, er
 func (r recorder) EachFile(ctx context.Context, from string, yield func(storage.File) bool) error {
 	r.set.add(filePrefix, true)
 	return r.CallTx.EachFile(ctx, from, yield)
+}
+
+func (r recorder) LockForWrite() error {
+	r.set.external = true // a request with side effects follows
+	return r.CallTx.LockForWrite()
+}
+
+func (r recorder) Invoke(c model.Call) (model.Result, error) {
+	result, err := r.CallTx.Invoke(c)
+	r.set.external = r.set.external || result.Changed
+	return result, err
 }
 
 const notWatchable = "not_watchable"

@@ -113,7 +113,7 @@ func eventData(r *model.Result) []byte {
 // Start takes the first call's result, and returns the data of the start event. It returns errs.Invalid (not_watchable) if a route has had
 // an effect outside its object.
 func (w *Watch) Start(r *model.Result) ([]byte, error) {
-	if r.External && !w.call.Guard {
+	if !w.call.Guard && w.set.external {
 		return nil, errs.New(errs.Invalid, notWatchable, "This route has effects outside its object, so it cannot be watched.")
 	}
 	data := eventData(r)

@@ -124,6 +124,7 @@ func TestConsoleDryRun(t *testing.T) {
 	o.press("Try Ctrl ↵")
 	o.waitForText("<img src=x onerror=alert(1)>")
 	o.waitForText("This call would make no changes.")
+	o.waitForText("The response can be cached.")
 
 	o.choose("Method", "P")
 	o.write("Path", "/prices")

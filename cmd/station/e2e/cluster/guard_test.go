@@ -45,3 +45,22 @@ func TestCachedResponseAfterMove(t *testing.T) {
 		watcher.Want(score) // caches the response
 	}
 }
+
+// TestWatchAcrossHomes checks that a watched route can call an object on another station, but cannot make it write.
+func TestWatchAcrossHomes(t *testing.T) {
+	c := stationtest.NewCluster(t, 2)
+	first, second := c.Members[0], c.Members[1]
+	c.SaveSource(t, first, "far", `function GET(r) return r.writes and state.incr("n") or fail(404, "missing", "Not here.") end
+		function POST() return state.get("n", 0) end`)
+	c.SaveSource(t, first, "near", `function GET() return (objects.call("far", "GET", { writes = state.get("writes") })) end
+		function POST(r) state.set("writes", r.writes) return {} end`)
+	c.Move(t, "near", first)
+	c.Move(t, "far", second)
+	c.AwaitServing(t, first, "near", "far")
+	watcher := stationtest.Connect(t, first.URL+"/objects/near").Want("missing")
+	c.Request("POST", first, "/objects/near?writes=1", "")
+	watcher.Want("closed 1012")
+	if n := stationtest.Send(t, stationtest.LoopbackClient(), "POST", second.URL+"/objects/far", "", nil).Body; n != "0" {
+		t.Errorf("the rerun has written %s", n)
+	}
+}
