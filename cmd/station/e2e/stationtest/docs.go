@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -209,7 +210,7 @@ func LaunchIn(t *testing.T, work string) *Station {
 func Shell(t *testing.T, dir, url, line string) (out string) {
 	t.Helper()
 	if stream, ok := strings.CutPrefix(line, "curl -N "); ok {
-		return firstEvent(t, strings.Trim(stream, "'"))
+		return firstEvent(t, stream)
 	}
 	file := strings.HasPrefix(line, "cat ")
 	station, err := Binary()
@@ -230,10 +231,18 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 	return out
 }
 
-// firstEvent returns the first server-sent event at a URL.
-func firstEvent(t *testing.T, url string) string {
+// firstEvent returns the first server-sent event that curl would receive with the given arguments.
+func firstEvent(t *testing.T, args string) string {
 	t.Helper()
-	response, err := LoopbackClient().Get(url)
+	url, watches := strings.CutPrefix(args, `-H "Accept: text/event-stream" `)
+	request, err := http.NewRequest(http.MethodGet, strings.Trim(url, "'"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if watches {
+		request.Header.Set("Accept", "text/event-stream")
+	}
+	response, err := LoopbackClient().Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
