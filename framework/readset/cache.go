@@ -139,9 +139,9 @@ func (c *cache) Call(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r mode
 	case found != nil:
 		result, *r.Redact = found.result, found.redact
 	case w != nil || stored || key != nil && c.station.repeated(key):
-		result, err = c.record(ctx, vm, tx, r, string(key), w)
+		result, err = c.record(ctx, vm, tx, &r, string(key), w)
 	default:
-		return run(ctx, vm, tx, r)
+		return run(ctx, vm, tx, &r)
 	}
 	switch {
 	case w == nil, err != nil:
@@ -187,7 +187,7 @@ func (c *cache) find(key []byte, tx kernel.CallTx, w *Watch) (valid *response, s
 }
 
 // record runs the script and registers its read set. The key is empty if the result must not be stored, and w may be nil.
-func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r model.Request, key string, w *Watch) (model.Result, error) {
+func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *model.Request, key string, w *Watch) (model.Result, error) {
 	set := &readSet{from: tx.Now(), stale: make(chan struct{})}
 	set.add(keyspace.Migration, true) // every call depends on the markers, although a VM reads them only once
 	seen := c.begin(set)
@@ -218,7 +218,7 @@ func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r mo
 		w.follow(c, set)
 	}
 	if reusable && key != "" && len(result.Body) <= maxBody {
-		c.store(key, newResponse(set, result, &r))
+		c.store(key, newResponse(set, result, r))
 	}
 	return result, nil
 }

@@ -262,13 +262,13 @@ func (r *readOnly) Invoke(c model.Call) (model.Result, error) {
 }
 
 // run calls the script. A rerun has no effect: a guard's changes are discarded, and any other change results in errEffect.
-func run(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r model.Request) (model.Result, error) {
+func run(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *model.Request) (model.Result, error) {
 	if !r.Call.Rerun {
-		return vm.Call(ctx, tx, r)
+		return vm.Call(ctx, tx, *r)
 	}
 	limited := &readOnly{CallTx: tx}
 	limited.watch, _ = r.Call.Watch.(*Watch)
-	result, err := vm.Call(ctx, limited, r)
+	result, err := vm.Call(ctx, limited, *r)
 	wrote := tx.Discard() || slices.ContainsFunc(result.Header, func(f model.Field) bool { return f.Name == "Set-Cookie" })
 	if (wrote || limited.stopped) && !vm.Unchanged() { // its variables may reflect the changes
 		vm.Spend()
