@@ -27,15 +27,16 @@ func (r *report) base(t *testing.T) {
 	serve.Dir = t.TempDir()
 	stations := [2]*stationtest.Station{stationtest.Launch(t, serve), stationtest.LaunchIn(t, t.TempDir())}
 	for _, c := range []struct {
-		what, path string
-		most       float64
+		what    string
+		traffic traffic
+		most    float64
 	}{
-		{"the hello object", stationtest.HelloPath, maxHelloOverBase},
-		{"the counter", stationtest.CounterPath, maxCounterOverBase},
+		{"the hello object", uncached(stationtest.HelloPath, 64), maxHelloOverBase},
+		{"the counter", only(stationtest.CounterPath, 64), maxCounterOverBase},
 	} {
 		r.comparePairs(t, "CPU time of "+c.what+", relative to commit "+*speedBase, testenv.Size(1, 20), c.most, func(i int) measured {
 			what := c.what + []string{" at " + *speedBase, " in the checkout"}[i]
-			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: uncached(c.path, 64), brief: true})
+			return r.run(t, benchCase{what: what, on: subjectOf(stations[i]), traffic: c.traffic, brief: true})
 		})
 	}
 	for _, s := range stations {
