@@ -3,6 +3,7 @@ package scheduler_test
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +11,10 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // slowServer delays each response by one second, or by the duration in the request path.
@@ -299,6 +303,29 @@ func TestShutdownLetsASendFinish(t *testing.T) {
 		a.wantTrace(t, "1;")
 		if due, _, err := a.DueJobs(t.Context(), "a"); len(due) > 0 || err != nil || a.scheduler.Finishing("a") {
 			t.Errorf("jobs are left: %v, %v", due, err)
+		}
+	})
+}
+
+// TestWorkArrivesDuringEmptyCheck checks that the scheduler backs off after a check that found nothing only if nothing has arrived since.
+func TestWorkArrivesDuringEmptyCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newMachine(t).start()
+		defer r.stop()
+		s := scheduler.New()
+		s.NoJobs = true
+		var checks atomic.Int64
+		settle := func(_ context.Context, instance id.Object) (bool, error) {
+			checks.Add(1)
+			s.Due(instance, storage.Held+1)
+			return false, nil
+		}
+		s.Wake("room:a")
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		s.Run(ctx, scheduler.Options{Store: r, IsHome: r.isHome, Settle: settle, Log: r.dispatch.Log})
+		if n := checks.Load(); n != 2 {
+			t.Errorf("the instance was checked %d times, want 2", n)
 		}
 	})
 }
