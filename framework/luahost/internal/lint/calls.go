@@ -19,6 +19,11 @@ func (c *checker) checkCall(e *ast.FuncCallExpr) {
 		c.checkMethod(e)
 		return
 	}
+	if member, ok := e.Func.(*ast.AttrGetExpr); ok && nameOf(member) == "route" {
+		if module, _ := c.fileArgument(c.valueOf(member.Object), "require"); module == "station.web" {
+			c.noteHandler(item(e.Args, 2))
+		}
+	}
 	name := c.builtin(e.Func)
 	if members := c.api.Libraries[name]; members != nil {
 		c.warn(e.Line(), "%s is a library, not a function%s", name, cmp.Or(compile.Hint(name), ". It has "+strings.Join(members, ", ")))

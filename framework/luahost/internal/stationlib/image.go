@@ -48,20 +48,41 @@ func imageInfo(L *lua.LState) int {
 // imageResize implements image.resize(source, target, options). It returns the same table as files.stat, plus the image's dimensions. If
 // the source is not a valid image or exceeds the limits, the call ends as if the script had called fail.
 func imageResize(L *lua.LState) int {
+	row, err := resize(L)
+	engine.Check(L, err)
+	return engine.Return(L, row)
+}
+
+// tryResize is like imageResize, but returns nil and the error code instead of ending the call. Only bundled modules receive it.
+func tryResize(L *lua.LState) int {
+	row, err := resize(L)
+	if err != nil {
+		return engine.Nothing(L, "image.resize", errs.From(err).Code)
+	}
+	return engine.Return(L, row)
+}
+
+// resize does the work of image.resize. It returns an error if the image is rejected. Any other error ends the call.
+func resize(L *lua.LState) (*lua.LTable, error) {
 	s := during(L, "image")
 	target := nameArg(L, 2, "image.resize", "the target")
 	options := resizeOptions(L, target)
 	source, err := s.imageArg(L, "image.resize")
 	engine.Check(L, err)
 	info, err := s.inspect(L, source)
-	engine.Check(L, err)
-	data := memoize(L, fmt.Sprint("image.resize ", source.key, " ", options), func() string {
+	if err != nil {
+		return nil, err
+	}
+	data, err := memoizeImage(L, fmt.Sprint("image.resize ", source.key, " ", options), func() (string, error) {
 		task, err := imaging.Resize(source.open, info, options)
-		engine.Check(L, err)
-		data, err := runImageTask(L, source, task)
-		engine.Check(L, err)
-		return data
+		if err != nil {
+			return "", err
+		}
+		return runImageTask(L, source, task)
 	})
+	if err != nil {
+		return nil, err
+	}
 	engine.Reserve(L, len(data))
 	kept := &engine.Of(L).Kept // the result stays memoized until the call ends
 	*kept = append(*kept, lua.LString(data))
@@ -72,7 +93,7 @@ func imageResize(L *lua.LState) int {
 	width, height := options.Size(info)
 	row.RawSetString("width", lua.LNumber(width))
 	row.RawSetString("height", lua.LNumber(height))
-	return engine.Return(L, row)
+	return row, nil
 }
 
 // resizeOptions validates the target and the third argument of image.resize.
@@ -144,15 +165,22 @@ func (s *Runtime) imageArg(L *lua.LState, function string) (imageSource, error) 
 
 // inspect returns a description of the source image, or errs.Refused if the image is rejected.
 func (s *Runtime) inspect(L *lua.LState, source imageSource) (imaging.Info, error) {
-	type outcome struct {
-		info imaging.Info
-		err  error
-	}
-	o := memoize(L, "image.info "+source.key, func() outcome {
-		info, err := runImageTask(L, source, imaging.Inspect(source.open))
-		return outcome{info, err}
+	return memoizeImage(L, "image.info "+source.key, func() (imaging.Info, error) {
+		return runImageTask(L, source, imaging.Inspect(source.open))
 	})
-	return o.info, o.err
+}
+
+// memoizeImage is like memoize, but also remembers that an image was rejected.
+func memoizeImage[T any](L *lua.LState, key string, compute func() (T, error)) (T, error) {
+	type outcome struct {
+		value T
+		err   error
+	}
+	o := memoize(L, key, func() outcome {
+		value, err := compute()
+		return outcome{value, err}
+	})
+	return o.value, o.err
 }
 
 // runImageTask runs a task while the object serves other calls. The only error that it returns is errs.Refused. Any other error ends the

@@ -19,7 +19,7 @@ const (
 		json.encode json.decode json.array csv.parse csv.format html.escape html.json html.render html.url
 		time.now time.iso time.parse time.format time.parts time.from os.time os.date os.clock os.getenv os.difftime
 		crypto.sha256 crypto.hmac crypto.hmac_sha256 crypto.base64 crypto.base64_decode crypto.constant_time_equal
-		call.method call.path call.raw_query call.query call.host call.secure call.route
+		call.method call.path call.mount call.raw_query call.query call.host call.secure call.route
 		call.object call.instance call.tenant call.station call.version`
 
 	// These return the same to every caller at a given moment.

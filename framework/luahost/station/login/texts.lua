@@ -64,6 +64,8 @@ return {
 
   -- The page for admins
   accounts = "Accounts",
+  login_required = "Please log in.",
+  role_required = "Your account does not have access to this page.",
   admins_only = "Only site admins can manage accounts.",
   admin_hint = "Users with the admin role can manage accounts on this page.",
   optional_role = "Role (optional)",

@@ -1,0 +1,82 @@
+-- Stores the editor's pictures. framework/luahost/BUNDLED.md explains the decisions.
+--
+--   pictures/ID.jpg        a picture; ID is the start of its hash
+--   pictures/ID.small.jpg  its thumbnail
+--   pictures/unused/ID     written when the picture was last uploaded, or removed from an entry
+
+-- try_resize works like image.resize, but returns nil and the error code if the image is invalid.
+local _, _, _, try_resize = ...
+
+local pictures = {}
+local files, image = files, image -- a script may use these names for globals of its own
+local fields = {} -- the key prefix and the name of each image field
+
+local KEEP = 30 * 24 * 60 * 60 -- seconds for which an undo can bring a picture back
+local THUMBNAIL = { width = 216, height = 156, fit = "cover" }
+
+-- Returns the ID in a picture's URL, or nil if the value is anything else.
+function pictures.id(url) return type(url) == "string" and url:match("^/pictures/(" .. ("%x"):rep(32) .. ")%.jpg$") or nil end
+
+function pictures.exists(url) return pictures.id(url) and files.exists(url:sub(2)) end
+
+local function is_used(url)
+  for _, field in ipairs(fields) do
+    if state.count{ prefix = field.prefix, where = { field.name, "=", url } } > 0 then return true end
+  end
+end
+
+-- Lets `sweep` delete a picture after KEEP seconds, unless an entry uses it then.
+function pictures.release(url)
+  if pictures.id(url) then files.put("pictures/unused/" .. pictures.id(url), time.iso(), "text/plain") end
+end
+
+-- Cancels `release`.
+function pictures.keep(url)
+  if pictures.id(url) then files.delete("pictures/unused/" .. pictures.id(url)) end
+end
+
+-- Deletes up to ten of the pictures that have been released for long enough.
+function pictures.sweep()
+  local left, oldest = 10, time.now() - KEEP
+  for _, mark in ipairs(files.list{ prefix = "pictures/unused/", limit = 1000 }) do
+    if mark.time < oldest and left > 0 then
+      local stem = mark.name:gsub("/unused/", "/")
+      if not is_used("/" .. stem .. ".jpg") then
+        files.delete(stem .. ".jpg")
+        files.delete(stem .. ".small.jpg")
+      end
+      files.delete(mark.name)
+      left = left - 1
+    end
+  end
+end
+
+-- Stores an upload as a released picture, and returns its URL, or nil and the name of a text.
+function pictures.store(upload, options)
+  local file, code = try_resize(upload, "pictures/new/upload.jpg", options)
+  if not file then return nil, code == "image_too_large" and "large_picture" or "bad_picture" end
+  local stem = "pictures/" .. file.hash:sub(1, 32)
+  files.put(stem .. ".jpg", files.get(file.name), file.type)
+  files.delete(file.name)
+  image.resize(stem .. ".jpg", stem .. ".small.jpg", THUMBNAIL)
+  pictures.release("/" .. stem .. ".jpg")
+  return "/" .. stem .. ".jpg"
+end
+
+-- The handler for editors, who also see unused pictures.
+function pictures.serve_any(request)
+  return files.response("pictures/" .. request.file), 200, { ["Cache-Control"] = "private, max-age=3600" }
+end
+
+local function serve_used(request)
+  if not is_used("/pictures/" .. request.file:gsub("%.small%.jpg$", ".jpg")) then fail(404, "no_such_file", "There is no such picture.") end
+  return files.response("pictures/" .. request.file)
+end
+
+-- Makes the pictures in a field public.
+function pictures.add_field(prefix, name)
+  if #fields == 0 then route("GET /pictures/{file}", serve_used) end
+  table.insert(fields, { prefix = prefix, name = name })
+end
+
+return pictures
