@@ -189,6 +189,7 @@ func TestCryptoIsCharged(t *testing.T) {
 	limits.Memory = 1 << 20
 	for _, body := range []string{
 		"crypto.base64(s)", "html.escape(s)", "html.url(s)", "html.url{ [s] = 1 }", "html.render('{{s}}', { s = s })", "html.json(s)",
+		"html.markdown(s:sub(1, 8000))",
 	} {
 		ends("function GET() local s = ('<'):rep(900 * 1024) "+body+" end", "memory_limit")
 	}

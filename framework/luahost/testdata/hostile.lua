@@ -1291,3 +1291,15 @@ end
 function GET(request, call)
 local ok, e = pcall(error, ("x"):rep(2^20)) return #e
 end
+
+--- markdown_references step_limit time_limit
+function GET(request, call)
+local text = "[a]:" .. ("x"):rep(16000) .. "\n\n" .. ("[a] "):rep(4000)
+while true do pcall(html.markdown, text) end
+end
+
+--- markdown_lists step_limit time_limit
+function GET(request, call)
+local text = ("+ "):rep(30) .. "a" .. ("\n"):rep(32000)
+while true do pcall(html.markdown, text) end
+end

@@ -92,6 +92,7 @@ export default [
 ["jwt.verify","(token, options)","Verifies a JSON Web Token and returns its claims, or nil and an error message."],
 ["html.escape","(s)","Escapes a string for HTML text and quoted attributes."],
 ["html.json","(value)","Encodes a value as JSON that is safe inside a `<script>`, or raises an error."],
+["html.markdown","(text)","Converts up to 32 KiB of Markdown to HTML that is safe even if a visitor wrote the text."],
 ["html.render","(template, values?)","Renders a Mustache template; `{{name}}` is escaped, `{{{name}}}` is not."],
 ["html.url","(value)","URL-encodes a string, or encodes a table as a query string sorted by name: `a=1&b=2`."],
 ["schedule.after","(seconds, run, payload?, options?)","Schedules a global function to run with `payload` after a delay. Returns the job's name."],

@@ -16,7 +16,7 @@ const (
 	cacheable = `require embed route env.get env.secret
 		state.get state.all state.keys state.list state.find state.count state.group
 		files.get files.list files.exists files.stat files.response
-		json.encode json.decode json.array csv.parse csv.format html.escape html.json html.render html.url
+		json.encode json.decode json.array csv.parse csv.format html.escape html.json html.markdown html.render html.url
 		time.now time.iso time.parse time.format time.parts time.from os.time os.date os.clock os.getenv os.difftime
 		crypto.sha256 crypto.hmac crypto.hmac_sha256 crypto.base64 crypto.base64_decode crypto.constant_time_equal
 		call.method call.path call.mount call.raw_query call.query call.host call.secure call.route
