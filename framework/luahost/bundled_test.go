@@ -1,6 +1,7 @@
 package luahost
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -44,6 +45,57 @@ func TestBundledModuleErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if w := p.Warnings(); len(w) != 1 || !strings.Contains(w[0].Message, "has no field 'usr'") {
+		t.Errorf("got the warnings %v", w)
+	}
+}
+
+// TestDeclarationErrors checks that a mistake in the options of station.web or station.admin is reported at the script's own line.
+func TestDeclarationErrors(t *testing.T) {
+	const (
+		head    = "local web, admin = require 'station.web', require 'station.admin'\n"
+		route   = "web.route('GET /a', {%s}, print)"
+		public  = "web.route('GET /a', {access = 'public', %s}, print)"
+		editor  = "admin.collection('a', {fields = {'a'}, rules = {a = {}}, %s})"
+		oneRule = "admin.collection('a', {fields = {'a'}, rules = {a = {%s}}})"
+	)
+	for _, c := range []struct{ format, part, want string }{
+		{route, "", "web.route: access must be"},
+		{route, "access = 'admin'", "web.route: access must be"},
+		{route, "access = {}", "web.route: access must be"},
+		{route, "access = {'a', admin = true}", "web.route: access must be"},
+		{public, "ouput = {}", "web.route: there is no option 'ouput'; use access, input, partial, output, summary"},
+		{public, "partial = true", "web.route: partial needs"},
+		{public, "input = {a = {maxx = 1}}", "web.route: input: a: unknown option 'maxx'"},
+		{public, "input = {a = {type = 'table', fields = {}}}", "web.route: input: a: a query string cannot"},
+		{public, "output = {{a = {}}, b = {}}", "web.route: output: the keys of the rules"},
+		{"web.route(%q, {access = 'user'}, print)", "GET /login", `web.route: "GET /login": `},
+		{"web.app(%q)", "", "web.app: the folder must"},
+		{editor, "colums = {}", "admin.collection: there is no option 'colums'"},
+		{editor, "sort = 'b'", "admin.collection: sort: there is no rule for 'b'"},
+		{editor, "access = 'public'", "admin.collection: access must be a list"},
+		{editor, "prefix = 'log'", "admin.collection: the prefix must not"},
+		{editor, "prefix = 'login:user:'", "admin.collection: the prefix must not"},
+		{oneRule, "format = 'html'", "admin.collection: rules: a: format must be"},
+		{oneRule, "format = 'markdown', max = 8001", "admin.collection: rules: a: max must be at most 8000"},
+		{oneRule, "type = 'list', each = {format = 'image'}", "admin.collection: fields: 'a' must be"},
+		{"admin.%s = ''", "titel", "admin has no field 'titel'"},
+		{"admin.texts.%s = ''", "safe", "admin.texts has no field 'safe'"},
+		{"admin.texts = {%s = ''}", "safe", "admin.texts has no field 'safe'"},
+	} {
+		source := fmt.Sprintf(c.format, c.part)
+		p, err := linked(t, head+source, nil)
+		if err == nil {
+			_, err = p.NewVM(DefaultLimits(), nil)
+		}
+		if err == nil || !strings.HasPrefix(errs.From(err).Text(), "script.lua:2: "+c.want) {
+			t.Errorf("%s: got %v, want %s", source, err, c.want)
+		}
+	}
+	p, err := linked(t, head+"admin.title = '' web.route('GET /', {access = 'user'}, function(_, c) return c.account, c.acount end)", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if w := p.Warnings(); len(w) != 1 || !strings.Contains(w[0].Message, "has no field 'acount'") {
 		t.Errorf("got the warnings %v", w)
 	}
 }

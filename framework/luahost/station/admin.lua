@@ -11,6 +11,7 @@ local layout, list_page, form_page = embed "layout.html", embed "list.html", emb
 local collections = {}
 
 local PAGE_SIZE = 30
+local MAX_MARKDOWN = 8000 -- characters, which always fit in the 32 KiB of html.markdown
 local HEADERS = {
   ["Content-Type"] = "text/html; charset=utf-8",
   ["Content-Security-Policy"] = "default-src 'self'; img-src * blob:; base-uri 'none'; form-action 'self'; frame-ancestors 'none'",
@@ -215,10 +216,7 @@ local function save(c, request, call)
   return nil, 303, { Location = call.mount .. c.path .. place(call, nil, deleting and "deleted" or "saved") }
 end
 
-local function preview(_, _, call)
-  local ok, result = pcall(html.markdown, last(call.form, "text") or "")
-  return ok and result or fail(422, "invalid", texts.bad_markdown)
-end
+local function preview(_, _, call) return html.markdown(utf8.sub(last(call.form, "text") or "", 1, MAX_MARKDOWN)) end
 
 local function add_field(c, name)
   local rule = c.rules[name] or error("fields: there is no rule for '" .. tostring(name) .. "'")
@@ -226,7 +224,7 @@ local function add_field(c, name)
   assert(name:find("^[%w_]+$"), "fields: '" .. name .. "' must consist of letters, digits and underscores")
   assert(not (item.each or item.fields or rule.each and (item.format or item.type == "boolean")),
     "fields: '" .. name .. "' must be a single value, or a list of single-line values")
-  assert(rule.format ~= "markdown" or (rule.max or 0) <= 8000, "fields: the max of the Markdown field '" .. name .. "' exceeds 8000")
+  assert(rule.format ~= "markdown" or (rule.max or 0) <= MAX_MARKDOWN, "rules: " .. name .. ": max must be at most " .. MAX_MARKDOWN)
   if rule.format == "image" then
     c.thumbnail = c.thumbnail or name
     pictures.add_field(c.prefix, name)

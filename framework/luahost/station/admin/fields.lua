@@ -31,7 +31,6 @@ function fields.parse(text, name, rule)
   end
   local clean, _, problem = validate({ [name] = value }, { [name] = rule }, { texts = texts.validate })
   if not clean then return nil, problem end
-  if rule.format == "markdown" and not pcall(html.markdown, text) then return nil, texts.bad_markdown end -- it would break the site
   return clean[name]
 end
 

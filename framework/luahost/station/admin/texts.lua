@@ -53,7 +53,6 @@ return {
   bad_picture = "This file cannot be used. Please choose a JPEG, PNG, WebP or GIF picture.",
   large_picture = "This picture is too large. Please choose a smaller one.",
   picture_gone = "This picture no longer exists. Please choose one again.",
-  bad_markdown = "This text has too much formatting. Please shorten it.",
   conflict = "Someone else changed this entry while you were editing it. Compare the versions, then save again to keep yours.",
   theirs = "The other version:",
   nothing = "(nothing)",
