@@ -33,10 +33,20 @@ local function values(prefix)
   return all
 end
 
+-- Returns a message as the page shows it. An answer that is too long to convert, or whose HTML is too long, stays plain text.
+local function view_of(message)
+  if message.role ~= "assistant" or #message.content > 32768 then return message end
+  local view = { role = message.role, html = html.markdown(message.content), tool_calls = message.tool_calls }
+  return #json.encode(view) <= max_message and view or message
+end
+
+-- Stores the view too, so that opening a long conversation converts nothing.
 local function append(message)
-  state.incr("size", #json.encode(message))
-  state.set(string.format("message:%06d", state.incr("messages")), message)
-  events.publish("chat", { message = message })
+  local number, view = string.format("%06d", state.incr("messages")), view_of(message)
+  state.incr("size", math.max(#json.encode(message), #json.encode(view)))
+  state.set("message:" .. number, message)
+  state.set("view:" .. number, view)
+  events.publish("chat", { message = view })
 end
 
 -- The turn is the position of the work. Between questions, it has no round. While a tool waits for approval, it has calls.
@@ -140,7 +150,7 @@ end
 
 -- The start value and the later events have no gap and no overlap, so a page can reload at any time.
 route("GET /events", function()
-  return events.subscribe("chat", { messages = values("message:"), text = openai.join(values("part:")).text, turn = state.get("turn", {}) })
+  return events.subscribe("chat", { messages = values("view:"), text = openai.join(values("part:")).text, turn = state.get("turn", {}) })
 end)
 
 function POST(request, call)

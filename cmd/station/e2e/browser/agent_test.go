@@ -24,6 +24,8 @@ const (
 	// recordedText is the text in testdata/llama-server.txt, which is the response of llama-server with the model of TestAgentWithLlama.
 	recordedText = " mat the and 😀 on ran on cat mat a far naïve 😀 sat and café far then a mat the the sat a on naïve and 日本 and 😀 " +
 		"the away mat on cat far sat mat naïve then"
+	markdownAnswer = "# Your trip\n- **Friday**: fly\n- Sunday: return\n\n| Item | Price |\n|-|-|\n| Flight | 120 |\n\n" +
+		"```\nbook --now\n```\n![A map](https://example.com/?secret) <img src=x>"
 )
 
 // fakeModel serves the Chat Completions API. The last message selects the response.
@@ -69,6 +71,8 @@ func (m *fakeModel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		for i := range recording { // splits every line and character
 			write(string(recording[i : i+1]))
 		}
+	case last.Content == "Format.":
+		send(fmt.Sprintf(`{"content":%q}`, markdownAnswer), `"stop"`)
 	case last.Content == "Fail.":
 		http.Error(w, "Incorrect API key provided: "+modelKey, http.StatusUnauthorized)
 	default:
@@ -125,7 +129,7 @@ func TestAgentRecipe(t *testing.T) {
 		v.fill("Your message", question+"\r")
 	}
 	streaming := func(want string) { waitForElementText(t, v.ctx, "#reply", want) }
-	answered := func(want string) { waitForElementText(t, v.ctx, "[role=log] .assistant:last-child", want) }
+	answered := func(want string) { waitForElementText(t, v.ctx, "[role=log] .assistant:last-child > p", want) }
 
 	ask("Tell me a story.")
 	streaming(story)
@@ -158,7 +162,14 @@ func TestAgentRecipe(t *testing.T) {
 	answered(`The result was ["Flight on Friday"].`)
 
 	ask("Replay.")
-	answered(recordedText)
+	answered(strings.TrimSpace(recordedText))
+	ask("Format.")
+	answered("A map <img src=x>")
+	do(t, v.ctx, chromedp.Reload())
+	waitForElementText(t, v.ctx, ".assistant li strong", "Friday")
+	waitForElementText(t, v.ctx, `.assistant a[href="https://example.com/?secret"]`, "A map")
+	waitForCondition(t, v.ctx, "the page has no image", `document.images.length == 0`)
+	v.checkAccessibility()
 	ask("Fail.")
 	v.waitForText("The model is not available.")
 
@@ -168,9 +179,9 @@ func TestAgentRecipe(t *testing.T) {
 	s = start()
 	answered(story)
 	v.waitForText("The answer was interrupted.")
-	v.waitForText("Questions left today: 42")
-	if n := model.requests.Load(); n != 11 {
-		t.Errorf("the model received %d requests, want one for each of 8 questions and 3 tool results", n)
+	v.waitForText("Questions left today: 41")
+	if n := model.requests.Load(); n != 12 {
+		t.Errorf("the model received %d requests, want one for each of 9 questions and 3 tool results", n)
 	}
 
 	v.press("New chat")

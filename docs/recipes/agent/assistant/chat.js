@@ -7,10 +7,11 @@ const url = $("main").dataset.url
 let turn = {}
 let tools = [] // the names of the calls that have no result yet
 
-// Never use innerHTML for a model's text.
-function showMessage({ role, content, tool_calls }) {
+// Only the result of html.markdown is safe for innerHTML. A model's own text never is.
+function showMessage({ role, content, html, tool_calls }) {
   if (tool_calls) tools = tool_calls.map(call => call.function.name)
   const textContent = role == "tool" ? `${tools.shift()} → ${content}` : content
+  if (html) $("[role=log]").append(element("div", { className: role, innerHTML: html }))
   if (content) $("[role=log]").append(element("p", { className: role, textContent }))
   $("#reply").textContent = ""
 }

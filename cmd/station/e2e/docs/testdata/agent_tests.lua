@@ -69,3 +69,11 @@ function test_parts_left_by_an_undo()
   converse(delta({ content = "New" }, "stop"))
   assert(values("message:")[2].content == "New")
 end
+
+function test_long_answers_stay_viewable()
+  append{ role = "assistant", content = ("a"):rep(32769) }
+  append{ role = "assistant", content = ("&"):rep(7000) .. ("\n# a"):rep(3000) }
+  while not is_full() do append{ role = "assistant", content = ("#\n"):rep(1000) } end
+  local shown = test.connect("/events").start.messages
+  assert(shown[1].content and shown[2].content and shown[3].html)
+end
