@@ -152,7 +152,7 @@ function GET() error("failed") end`
 		}
 		for _, op := range operations {
 			path, isGet := strings.CutPrefix(op.pattern, "GET ")
-			if !op.scoped || !isGet || op.required != "" || op.timeout == endless {
+			if !op.scoped || !isGet || op.required != "" || op.timeout == endless || path == "/api/openapi.json" { // it names no objects
 				continue
 			}
 			if all := s.do("GET", path, "").body; !strings.Contains(all, "hidden") {

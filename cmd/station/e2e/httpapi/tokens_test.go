@@ -215,7 +215,7 @@ func (m *tokenMatrix) readOperations() {
 	var document struct {
 		Paths map[string]map[string]json.RawMessage
 	}
-	m.GetJSON("/api/openapi.json?prefix=none", &document)
+	m.GetJSON("/api/openapi.json", &document)
 	for path, item := range document.Paths {
 		for method, description := range item {
 			var described struct{ Security *[]struct{ Token []string } }
