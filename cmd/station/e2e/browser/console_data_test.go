@@ -220,3 +220,26 @@ func TestConsoleFiles(t *testing.T) {
 	o.waitForText("shop or its script file was deleted") // this prevents a stray keystroke from recreating the object
 	s.Shutdown()
 }
+
+func TestConsoleCollapsesLoginKeys(t *testing.T) {
+	t.Parallel()
+	s := launchSites(t, map[string]string{"club": `function POST()
+  state.set("login:user:ada", { name = "ada", password = "secret-hash" })
+  state.set("news:1", { name = "ada", title = "Summer party" })
+end`})
+	s.Fetch(http.MethodPost, "/objects/club", http.NoBody, http.StatusNoContent)
+	o := newOperator(t, s.URL)
+	const shown = `(document.body.innerText + document.querySelector(".edit textarea")?.value).includes("secret-hash")`
+	for _, c := range []struct{ page, expand string }{
+		{"state", "login"},
+		{"state?search=ada", "Show login data"},
+		{"history", "Show login data"},
+	} {
+		o.open("o/club/" + c.page)
+		o.waitForText("Summer party")
+		waitForCondition(t, o.ctx, c.page+" hides the hash", "!"+shown)
+		o.checkAccessibility()
+		o.press(c.expand)
+		waitForCondition(t, o.ctx, c.page+" shows the hash", shown)
+	}
+}

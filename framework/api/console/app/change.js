@@ -2,7 +2,7 @@
 import { html } from '../lib/preact.js';
 import { differences } from './compare.js';
 import { highlight, inLine } from './text.js';
-import { bytes, count } from './format.js';
+import { bytes, count, isLoginKey } from './format.js';
 import { own } from './ui.js';
 
 const isTable = v => typeof v === 'object' && v !== null && !Array.isArray(v);
@@ -56,10 +56,12 @@ export function Difference({ before, after }) {
     ${after !== undefined && html`<ins><${Clipped} value=${after} /></ins>`}`;
 }
 
-export function Differences({ before, after, max = 12 }) {
+// Differences lists the changes to a value. name is its key, if login data should be collapsed.
+export function Differences({ name = '', before, after, max = 12 }) {
   const all = changesOf(before, after);
-  return html`<ul>
+  const list = html`<ul>
     ${all.slice(0, max).map(([place, a, b]) => html`<li key=${place}><b>${place}</b> <${Difference} before=${a} after=${b} /></li>`)}
     ${all.length > max && html`<li class="quiet">and ${count(all.length - max, 'more change')}</li>`}
   </ul>`;
+  return isLoginKey(name) ? html`<details><summary class="quiet">Show login data</summary>${list}</details>` : list;
 }

@@ -97,3 +97,6 @@ export function Name({ id, path }) {
 
 const isMac = /Mac|iPhone|iPad/.test(navigator.platform);
 export const Key = ({ k }) => html`<kbd>${isMac ? '⌘' : 'Ctrl '}${k}</kbd>`;
+
+// isLoginKey reports whether a key or a prefix belongs to station.login. Lists collapse its values, which include password hashes.
+export const isLoginKey = key => key.startsWith('login:');

@@ -43,13 +43,13 @@ function Change({ id, c, filter }) {
       ${c.request_id && html`<a class="wide" href=${pageOf.logs({ request_id: c.request_id })} title="Request ${c.request_id}">Logs</a>`}
       ${canUndo && html`<a href=${pageOf.undo(id, { request_id: c.request_id })} title="Preview an undo of this request">Undo…</a>`}
     </div>
-    <${Differences} before=${c.before} after=${c.after} />
+    <${Differences} name=${c.key} before=${c.before} after=${c.after} />
   </li>`;
 }
 
 const List = ({ id, changes, filter }) =>
   html`<ol class="changelist" aria-label="Changes">
-    ${changes.map(c => html`<${Change} id=${id} c=${c} filter=${filter} />`)}
+    ${changes.map(c => html`<${Change} key="${c.timestamp} ${c.key}" id=${id} c=${c} filter=${filter} />`)}
   </ol>`;
 
 // RecentChanges shows the newest changes of a key or a request. filter is { key } or { request_id }.

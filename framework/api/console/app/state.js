@@ -3,7 +3,7 @@ import { html, useRef, useState } from '../lib/preact.js';
 import { apiFetch, object } from './api.js';
 import { go, pageOf, params, setParams } from './route.js';
 import { Empty, Failure, Loading, lazy, own } from './ui.js';
-import { count, number } from './format.js';
+import { count, isLoginKey, number } from './format.js';
 import { Pages, useListing } from './listing.js';
 import { QueryBar } from './query.js';
 import { Handle } from './resize.js';
@@ -78,18 +78,17 @@ function Keys({ id, query, open, onOpen }) {
   const { groups, rows, error } = found;
   const failure = error && html`<${Failure} error=${error} reload=${found.reload} />`;
   const table = { id, found, place, open, onOpen, onSaved: reload };
-  if (groups)
+  if (groups) {
+    const sections = groups.filter(group => found.folder || !isLoginKey(group.key)).slice(0, maxSections);
     return html`<div class="scroll pad" tabindex="-1">
       ${failure} ${rows.length > 0 && html`<div class="sideways"><${Table} ...${table} /></div>`}
-      <${Links} id=${id} folder=${found.folder} groups=${groups.slice(maxSections)} />
+      <${Links} id=${id} folder=${found.folder} groups=${groups.filter(group => !sections.includes(group))} />
       <${Pages} cursors=${cursors} next=${found.next_cursor} onMove=${cursors => setAt({ prefix, cursors })} />
-      ${groups
-        .slice(0, maxSections)
-        .map(
-          group =>
-            html`<${Section} key=${group.key} id=${id} group=${group} folder=${found.folder} open=${open} onOpen=${onOpen} />`,
-        )}
+      ${sections.map(
+        group => html`<${Section} key=${group.key} id=${id} group=${group} folder=${found.folder} open=${open} onOpen=${onOpen} />`,
+      )}
     </div>`;
+  }
   if (!rows && !error) return html`<${Loading} />`;
   const isEmpty = found.total === 0 && !error;
   const onSort = (sort, order) => setParams({ sort, order, offset: null }, {});

@@ -2,7 +2,7 @@
 import { html, useLayoutEffect, useRef, useState } from '../lib/preact.js';
 import { fetchWithTag, object } from './api.js';
 import { flash } from './listing.js';
-import { Expiry, brief } from './format.js';
+import { Expiry, brief, isLoginKey } from './format.js';
 import { own, toast, useIsMounted } from './ui.js';
 import { can } from './session.js';
 
@@ -165,6 +165,10 @@ export function Table({ id, found, place, open, onOpen, onSort, onSaved }) {
     if (isSaved) onSaved();
   };
   const cell = (row, field, i) => {
+    if (isLoginKey(row.key) && !folder)
+      return html`<td key=${field}>
+        ${i === 0 && html`<button class="link" onClick=${() => onOpen(row.key)}><span class="quiet">Show login data</span></button>`}
+      </td>`;
     if (!applies(row, field)) return html`<td key=${field} />`;
     const value = fieldOf(row.value, field);
     if (edit?.key === row.key && edit.field === field)
