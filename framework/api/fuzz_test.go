@@ -53,18 +53,26 @@ func (*discard) WriteHeader(int)             {}
 
 // BenchmarkCall measures a call from request to response, without a connection.
 func BenchmarkCall(b *testing.B) {
-	s := open(b, "hello.lua", "function GET(r) return { hello = r.name } end POST = GET")
-	for method, body := range map[string]string{"GET": "", "POST": `{"name":"world"}`} {
-		b.Run(method, func(b *testing.B) {
-			r := httptest.NewRequest(method, "http://localhost/objects/hello?name=world", nil)
+	for _, c := range []struct{ name, method, body, code string }{
+		{"cached", "GET", "", ""},
+		{"unique", "GET", "", ""},
+		{"personal", "GET", "", `local _ = call.ip, state.get("a"), state.get("b"), state.get("c")`},
+		{"POST", "POST", `{"name":"world"}`, ""},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			s := open(b, "hello.lua", "function GET(r, call) "+c.code+" return { hello = r.name } end POST = GET")
+			r := httptest.NewRequest(c.method, "http://localhost/objects/hello?name=world", nil)
 			r.Header.Set("User-Agent", "curl/8")
 			r.Header.Set("Content-Type", "application/json")
-			w, text := &discard{http.Header{}}, strings.NewReader(body)
+			w, text := &discard{http.Header{}}, strings.NewReader(c.body)
 			b.ReportAllocs()
-			for b.Loop() {
+			for i := 0; b.Loop(); i++ {
+				if c.name == "unique" {
+					r.URL.RawQuery = "name=" + itoa(i)
+				}
 				clear(w.header)
-				text.Reset(body)
-				r.Body, r.ContentLength = io.NopCloser(text), int64(len(body))
+				text.Reset(c.body)
+				r.Body, r.ContentLength = io.NopCloser(text), int64(len(c.body))
 				s.ServeHTTP(w, r)
 			}
 		})
