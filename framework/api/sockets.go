@@ -50,14 +50,11 @@ func (x dispatcher) receiveMessage() error {
 	if err != nil {
 		return model.ErrListenerClosed
 	}
-	home, done, err := x.findHome(object)
-	if err != nil {
+	done, err := x.holdOrForward(object)
+	if done == nil {
 		return err
 	}
 	defer done()
-	if home != "" {
-		return x.forward(x.r.Context(), x.Cluster, home, object)
-	}
 	found := x.Kernel.Listeners(object, listenerID)
 	if len(found) != 1 || subtle.ConstantTimeCompare([]byte(secret), []byte(socketSecret(object, found[0]))) != 1 {
 		return model.ErrListenerClosed
