@@ -20,7 +20,6 @@ import (
 	"github.com/dbbasic/station/framework/internal/objectlock"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -162,7 +161,7 @@ func (c *cache) noteVariables(vm kernel.VM) {
 	defer c.mu.Unlock()
 	c.variables = true
 	if c.index != nil {
-		c.apply([]string{keyspace.Migration}) // see record
+		c.apply([]string{readByAll})
 	}
 }
 
@@ -188,8 +187,7 @@ func (c *cache) find(key []byte, tx kernel.CallTx, w *Watch) (valid *response, s
 
 // record runs the script and registers its read set. The key is empty if the result must not be stored, and w may be nil.
 func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *model.Request, key string, w *Watch) (model.Result, error) {
-	set := &readSet{from: tx.Now(), stale: make(chan struct{})}
-	set.add(keyspace.Migration, true) // every call depends on the markers, although a VM reads them only once
+	set := &readSet{reads: []read{{readByAll, true}}, from: tx.Now(), stale: make(chan struct{})}
 	seen := c.begin(set)
 	result, err := run(ctx, vm, recorder{tx, set}, r)
 	if !vm.Unchanged() { // its variables may hold the value of any key

@@ -18,10 +18,11 @@ import (
 )
 
 const (
-	maxReads    = 256               // a call with more reads depends on every key
-	maxName     = 128               // bytes; a longer name is recorded as a prefix
-	maxExpiring = 64                // upcoming expirations that are compared with a read set
-	filePrefix  = keyspace.Infinity // starts the name of a file, which therefore differs from every key
+	maxReads    = 256                // a call with more reads depends on every key
+	maxName     = 128                // bytes; a longer name is recorded as a prefix
+	maxExpiring = 64                 // upcoming expirations that are compared with a read set
+	filePrefix  = keyspace.Infinity  // starts the name of a file, which therefore differs from every key
+	readByAll   = keyspace.Migration // a prefix in every read set: each call depends on the markers, although a VM reads them only once
 )
 
 // read is a key or a file that a call has looked up, whether or not it exists, or all of those with a prefix.
