@@ -65,10 +65,10 @@ type cache struct {
 	mu        sync.Mutex
 	responses map[string]*response // by request key
 	bytes     int
-	index     *index    // nil until a call is recorded
+	index     *index    // nil until a call is recorded, like responses and end
 	runs      uint64    // number of the newest read set
 	running   int       // calls that are being recorded
-	latest    *change   // the end of the list that those calls will read
+	end       *change   // the empty last element of the list that those calls will read
 	rested    time.Time // see rest
 	variables bool      // a call has changed a VM
 }
@@ -188,7 +188,7 @@ func (c *cache) find(key []byte, tx kernel.CallTx, w *Watch) (valid *response, s
 // record runs the script and registers its read set. The key is empty if the result must not be stored, and w may be nil.
 func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *model.Request, key string, w *Watch) (model.Result, error) {
 	set := &readSet{reads: []read{{readByAll, true}}, from: tx.Now(), stale: make(chan struct{})}
-	seen := c.begin(set)
+	missed := c.begin(set)
 	result, err := run(ctx, vm, recorder{tx, set}, r)
 	if !vm.Unchanged() { // its variables may hold the value of any key
 		set.reads = everything
@@ -206,7 +206,7 @@ func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *m
 	if result.Reuse != model.Cacheable || c.variables { // a detached call may bring a changed VM back
 		set.endBy(time.Now().Add(pollTime))
 	}
-	for missed := seen.next; missed != nil; missed = missed.next {
+	for ; missed != c.end; missed = missed.next {
 		reusable = reusable && !missed.all
 		if missed.all || !set.isStale() && slices.ContainsFunc(missed.names, set.contains) {
 			set.invalidate()
@@ -221,20 +221,17 @@ func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *m
 	return result, nil
 }
 
-// begin numbers the read set of a call that is about to run, and returns the last change that the call sees.
+// begin numbers the read set of a call that is about to run, and returns the list of the changes that the call will miss.
 func (c *cache) begin(set *readSet) *change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.index == nil {
-		c.index = newIndex()
-	}
-	if c.running == 0 {
-		c.latest = &change{}
+		c.index, c.responses, c.end = newIndex(), map[string]*response{}, &change{}
 	}
 	c.runs++
 	c.running++
 	set.number = c.runs
-	return c.latest
+	return c.end
 }
 
 func newResponse(set *readSet, result model.Result, of *model.Request) *response {
@@ -256,9 +253,6 @@ func newResponse(set *readSet, result model.Result, of *model.Request) *response
 
 // store adds a response, and evicts others at random to make room. The caller holds c.mu.
 func (c *cache) store(key string, r *response) {
-	if c.responses == nil {
-		c.responses = map[string]*response{}
-	}
 	c.remove(key)
 	c.responses[key] = r
 	c.bytes += len(key) + r.bytes
@@ -292,8 +286,8 @@ func (c *cache) Changed(commit *storage.Commit) {
 	case c.index == nil:
 	case commit == nil:
 		c.shrink(0)
-		c.responses = nil
-		c.log(&change{all: true})
+		c.responses = map[string]*response{} // an emptied map keeps its memory
+		c.log(change{all: true})
 	case c.running+c.index.readers.Len() > 0:
 		c.apply(changedNames(commit))
 	}
@@ -304,14 +298,12 @@ func (c *cache) apply(names []string) {
 	for _, name := range names {
 		c.index.invalidate(name)
 	}
-	c.log(&change{names: names})
+	c.log(change{names: names})
 }
 
-func (c *cache) log(next *change) {
-	if c.running > 0 {
-		c.latest.next = next
-		c.latest = next
-	}
+func (c *cache) log(latest change) {
+	latest.next = &change{}
+	*c.end, c.end = latest, latest.next
 }
 
 // Size implements kernel.Cache.

@@ -16,6 +16,7 @@ import (
 type fakeVM struct {
 	kernel.VM
 	changed bool
+	during  func(tx model.Object) // if not nil, runs after the read
 }
 
 func (vm *fakeVM) Unchanged() bool { return !vm.changed }
@@ -23,6 +24,9 @@ func (*fakeVM) Spent() bool        { return false }
 
 func (vm *fakeVM) Call(_ context.Context, o model.Object, r model.Request) (model.Result, error) {
 	o.Get("a")
+	if vm.during != nil {
+		vm.during(o)
+	}
 	vm.changed = vm.changed || r.Call.Method == "POST"
 	return model.Result{Status: 200, Reuse: model.Cacheable}, nil
 }
@@ -55,6 +59,34 @@ func TestCommitInvalidatesOnlyReaders(t *testing.T) {
 		c.Changed(&storage.Commit{State: []storage.StateChange{{Key: key}}})
 		if got := hits(t, c, &fakeVM{}, get, 1); got != kept {
 			t.Errorf("after a change to %q: cached is %t", key, got)
+		}
+	}
+}
+
+// TestMissedCommits checks a call that is overtaken after its read.
+func TestMissedCommits(t *testing.T) {
+	write := func(key string) *storage.Commit { return &storage.Commit{State: []storage.StateChange{{Key: key}}} }
+	for name, test := range map[string]struct {
+		commits []*storage.Commit
+		stale   bool
+	}{
+		"another key":    {[]*storage.Commit{write("b")}, false},
+		"its key first":  {[]*storage.Commit{write("a"), write("b")}, true},
+		"its key last":   {[]*storage.Commit{write("b"), write("a")}, true},
+		"discarded data": {[]*storage.Commit{nil}, true},
+	} {
+		c, get := New().NewCache(), model.Call{Method: "GET", Listener: &events.Listener{}}
+		w := NewWatch(&get, nil)
+		hits(t, c, &fakeVM{during: func(model.Object) {
+			for _, commit := range test.commits {
+				c.Changed(commit)
+			}
+		}}, get, 1)
+		if w.set.isStale() != test.stale || hits(t, c, &fakeVM{}, get, 1) == test.stale {
+			t.Errorf("%s: want stale = %t for the watcher and the response", name, test.stale)
+		}
+		if !hits(t, c, &fakeVM{}, get, 1) {
+			t.Errorf("%s: the commits have invalidated a later call", name)
 		}
 	}
 }
