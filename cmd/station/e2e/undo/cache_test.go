@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package undo_test
 
 import (
@@ -488,7 +490,7 @@ func (g *page) watched(o *target) string {
 	lines := bufio.NewScanner(r.Body)
 	receive := func() (result string) {
 		for lines.Scan() {
-			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
+			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok && data != "null" { // only a ping has null
 				result = "200 " + data
 				g.latest.Store(&result)
 				break
