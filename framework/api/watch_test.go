@@ -181,18 +181,40 @@ func TestNotWatchable(t *testing.T) {
 
 // TestSlowLiveQuery checks a route that detaches after its read, while the last write overtakes it.
 func TestSlowLiveQuery(t *testing.T) {
-	s := open(t, "a.lua", watched(`local n = state.get("n", 0) for _ = 1, 1e6 do end return n`))
-	stream := s.follow(t, "/objects/a", streamed)
-	for last := 2; last <= 6; last += 2 {
-		s.set(t, "a", "n", last-1)
-		time.Sleep(110 * time.Millisecond)
-		s.set(t, "a", "n", last)
-		for got := (event{}); got.data != fmt.Sprint(last); {
-			if got, _ = stream.next(); got.data == "" || got.name == "ping" {
-				t.Fatalf("the watcher has missed the write of %d", last)
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", watched(`local n = state.get("n", 0) if n == 1 then crypto.hash_password(files.get("f")) end return n`))
+		s.do("PUT", "/api/objects/a/files/f", "text")
+		reading := make(chan struct{})
+		s.store.onRead = func() {
+			close(reading)
+			synctest.Wait() // until the write is in the mailbox; hashing then detaches the route
+		}
+		stream := s.follow(t, "/objects/a", streamed)
+		stream.wantWithin(0, "0")
+		s.set(t, "a", "n", 1)
+		<-reading
+		s.set(t, "a", "n", 2)
+		stream.wantWithin(time.Second, "1")
+		stream.wantWithin(time.Second, "2")
+	})
+}
+
+// TestGuardFieldsChange checks that the site's log explains the end of a live query whose guard still admits the watcher.
+func TestGuardFieldsChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const site = `object.mounts = { ["/carts"] = "cart" } function object.before(_, call) call.role = state.get("role", 0) end `
+		s := open(t, "site.lua", site+watched(""), "cart.lua", "object.instances = { max = 9 } "+watched("return call.role"))
+		stream := s.follow(t, "/carts/x", streamed, "Host: site.localhost")
+		stream.wantWithin(0, "0")
+		for role := range 2 { // the first write leaves the fields as they are
+			s.set(t, "site", "role", role)
+			stream.want(event{name: "ping", data: "null"})
+			if log := s.do("GET", "/api/objects/site/logs", "").body; strings.Count(log, "stores different fields") != role {
+				t.Errorf("want %d entries about the fields: %s", role, log)
 			}
 		}
-	}
+		stream.want(event{})
+	})
 }
 
 // TestCacheIsWarmMemory checks that cached responses count as warm memory, and are bounded.
