@@ -16,7 +16,9 @@ func TestWatch(t *testing.T) {
 	blocks := stationtest.CodeBlocks(t, "docs/reference/lua/live-queries.md")
 	s := stationtest.StartWithScripts(t, "score", blocks[0].Text+`
 route("GET /views", function() return state.incr("views") end)
-route("GET /secret", function() return state.get("goals") and fail(403, "banned", "No.") or "secret" end)
+route("GET /secret", function()
+  return state.get("goals") and fail(403, "banned", "No.") or "secret", 200, { ["Cache-Control"] = "max-age=3600" }
+end)
 route("GET /example", function() return [[`+blocks[1].Text+`]], 200, "text/html" end)
 route("GET /page", function() return [[<script type="module">
   import { watch } from "/_station/events.js"
@@ -24,6 +26,8 @@ route("GET /page", function() return [[<script type="module">
   Math.random = () => 1
   Object.assign(window, { seen: [], delays: [] })
   window.setTimeout = (f, ms) => wait(f, ms < 60000 && delays.push(ms) ? 50 : ms)
+  // watch must not mistake a response in the browser's cache for the refusal.
+  if (location.search == "?/secret") await (await fetch("/secret")).text()
   watch(location.search.slice(1), result => seen.push(result), { refused: response => seen.push(response.status) })
 </script>]], 200, "text/html" end)`)
 	site := stationtest.SiteURL("score", s.URL)
