@@ -14,8 +14,8 @@ local opening_hours = { -- 13.5 means 13:30
 
 object.schedules = { { cron = "0 18 * * *", tz = zone, run = "send_summary" } } -- every day at 18:00
 
-local login = require "station.login"
 local validate = require "station.validate"
+local web = require "station.web"
 local page = embed "page.html"
 local bookings_page = embed "bookings.html"
 route("GET /site.css", embed "lib/site.css")
@@ -174,10 +174,7 @@ function send_summary()
   end
 end
 
-route("GET /bookings", function(_, call)
-  if not login.user(call) then
-    return login.page(call)
-  end
+web.route("GET /bookings", { access = "user" }, function()
   local rows = upcoming_bookings()
   for _, row in ipairs(rows) do
     row.date = format_time(row.value.at)
@@ -185,10 +182,7 @@ route("GET /bookings", function(_, call)
   return html.render(bookings_page, { bookings = rows }), 200, "text/html"
 end)
 
-route("POST /bookings", function(request, call)
-  if not login.user(call) then
-    return login.page(call)
-  end
+web.route("POST /bookings", { access = "user" }, function(request)
   state.delete("booking:" .. tostring(request.cancel))
   return nil, 303, { Location = "/bookings" }
 end)

@@ -1,5 +1,5 @@
 -- scripts/club.lua
-object.access = { GET = "public", POST = "public" } -- each handler checks the user's role; PUT is only for the operator
+object.access = { GET = "public", POST = "public" } -- web.route checks the user's role; PUT is only for the operator
 object.migrations = { "add_last_names" }
 
 local login = require "station.login"
@@ -7,31 +7,12 @@ login.address = "http://club.localhost:8001"
 login.send_emails = true
 
 local validate = require "station.validate"
+local web = require "station.web"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
 local IMPORT_BATCH = 500 -- members per job
 local INVOICE_BATCH, INVOICE_PAUSE = 50, 60 -- 50 emails every 60 seconds
-
--- Wraps a handler so that only logged-in users can call it. The handler receives the user as its third argument.
-local function for_members(handler)
-  return function(request, call)
-    local email, role = login.user(call)
-    if not email then
-      return login.page(call)
-    end
-    return handler(request, call, { email = email:lower(), is_treasurer = role == "treasurer" })
-  end
-end
-
-local function for_treasurers(handler)
-  return for_members(function(request, call, user)
-    if not user.is_treasurer then
-      fail(403, "treasurers_only", "Only the treasurer can do this.")
-    end
-    return handler(request, call, user)
-  end)
-end
 
 local function euros(cents)
   return string.format("%.2f", cents / 100)
@@ -51,7 +32,8 @@ function PUT(request, call)
   return link
 end
 
-GET = for_members(function(request, _, user)
+web.route("GET /{$}", { access = "user" }, function(request, call)
+  local user = { email = call.account.name:lower(), is_treasurer = call.account.role == "treasurer" }
   local q = utf8.sub(tostring(request.q or ""), 1, 80)
   local values = {
     user = user,
@@ -71,19 +53,17 @@ GET = for_members(function(request, _, user)
   return html.render(page, values), 200, "text/html"
 end)
 
-route("GET /events", for_members(function()
+web.route("GET /events", { access = "user" }, function()
   return events.subscribe("members")
-end))
+end)
 
-route("GET /photos/{name}", for_members(function(request)
+web.route("GET /photos/{name}", { access = "user" }, function(request)
   return files.response("photos/" .. request.name)
-end))
+end)
 
-route("POST /profile", for_members(function(request, call, user)
-  local key = "member:" .. user.email
+web.route("POST /profile", { access = "user", input = { city = { max = 80, default = "" } } }, function(profile, call)
+  local key = "member:" .. call.account.name:lower()
   local member = state.get(key) or fail(404, "not_a_member", "You are not on the member list.")
-  local profile, _, problem = validate(request, { city = { max = 80, default = "" } })
-  if not profile then fail(422, "bad_profile", problem) end
   member.city = profile.city
   if call.files.photo then
     member.photo = member.photo or crypto.uuid()
@@ -95,7 +75,7 @@ route("POST /profile", for_members(function(request, call, user)
   state.set(key, member)
   events.publish("members")
   return nil, 303, { Location = "/" }
-end))
+end)
 
 -- Checks a row by hand, because validate would use up most of the call's time limit on 30,000 rows.
 local function is_member(name, email, fee)
@@ -104,7 +84,7 @@ local function is_member(name, email, fee)
 end
 
 -- Validates the whole file, and then stores its rows in jobs, because one call cannot write 30,000 keys.
-route("POST /import", for_treasurers(function(_, call)
+web.route("POST /import", { access = { "treasurer" } }, function(_, call)
   local upload = call.files.file or fail(422, "file_required", "Please choose a CSV file.")
   files.put("import.csv", upload)
   local rows, problem = csv.parse(files.get("import.csv"))
@@ -131,7 +111,7 @@ route("POST /import", for_treasurers(function(_, call)
     end
   end
   return nil, 303, { Location = "/" }
-end))
+end)
 
 function import_members(job)
   for _, row in ipairs(job.rows) do
@@ -146,10 +126,10 @@ function import_members(job)
   events.publish("members")
 end
 
-route("POST /invoices", for_treasurers(function()
+web.route("POST /invoices", { access = { "treasurer" } }, function()
   schedule.after(0, "send_invoices", { year = time.parts().year }, { name = "invoices" })
   return nil, 303, { Location = "/" }
-end))
+end)
 
 -- Stores the invoice only if its email was queued. The station commits both together.
 local function send_invoice(email, member, year)

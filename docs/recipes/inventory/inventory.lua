@@ -1,11 +1,12 @@
 -- scripts/inventory.lua
-object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
+object.access = { GET = "public", POST = "public" } -- web.route checks that the user is logged in
 
 local categories = { "Coffee", "Equipment", "Tea" }
 local separator, decimal_mark = ";", "," -- for exports; use "," and "." if Excel displays 2.50 rather than 2,50
 
 local login = require "station.login"
 local validate = require "station.validate"
+local web = require "station.web"
 local list_page = embed "list.html"
 local form_page = embed "form.html"
 route("GET /site.css", embed "lib/site.css")
@@ -21,16 +22,6 @@ local ITEM = {
   price = { max = 10, trim = true, pattern = "%d+[.,]?%d?%d?", message = "Please enter a price such as 2.50." },
   stock = { type = "integer", min = 0, max = 999999999, label = "The stock" },
 }
-
--- Wraps a handler so that only logged-in users can call it.
-local function require_login(handler)
-  return function(request, call)
-    if not login.user(call) then
-      return login.page(call)
-    end
-    return handler(request, call)
-  end
-end
 
 -- Converts any input to a trimmed string of at most 200 characters.
 local function text(value)
@@ -74,7 +65,7 @@ local function category_options(selected)
   return options
 end
 
-GET = require_login(function(request)
+web.route("GET /{$}", { access = "user" }, function(request)
   local q = text(request.q)
   local category = one_of(categories, request.category)
   local sort = one_of(FIELDS, request.sort) or "name"
@@ -133,15 +124,15 @@ local function render_form(id, input, err)
   return html.render(form_page, values), err and 422 or 200, "text/html"
 end
 
-route("GET /edit", require_login(function(request)
+web.route("GET /edit", { access = "user" }, function(request)
   local _, item = requested_item(request)
   if item then
     item.price = format_price(item.price)
   end
   return render_form(request.id, item or {})
-end))
+end)
 
-route("POST /edit", require_login(function(request)
+web.route("POST /edit", { access = "user" }, function(request)
   local key = requested_item(request)
   if key and request.remove then
     state.delete(key)
@@ -159,7 +150,7 @@ route("POST /edit", require_login(function(request)
   end
   state.set(key or new_key(), item)
   return nil, 303, { Location = "/" }
-end))
+end)
 
 -- Calls visit with the key and value of every item, reading 1,000 items into memory at a time.
 local function each_item(visit)
@@ -172,7 +163,7 @@ local function each_item(visit)
   until not cursor
 end
 
-route("GET /items.csv", require_login(function()
+web.route("GET /items.csv", { access = "user" }, function()
   local options = { separator = separator }
   local lines = { BOM, csv.format({ FIELDS }, options) }
   each_item(function(_, item)
@@ -182,9 +173,9 @@ route("GET /items.csv", require_login(function()
   -- Serve the export as a file, because the CSV data might exceed the size limit for a string response.
   files.put("export.csv", table.concat(lines), "text/csv")
   return files.response("export.csv")
-end))
+end)
 
-route("POST /items.csv", require_login(function(_, call)
+web.route("POST /items.csv", { access = "user" }, function(_, call)
   local upload = call.files.file
   if not upload or upload.size > 1000000 then
     fail(422, "bad_file", "Please choose a CSV file of up to 1 MB.")
@@ -212,7 +203,7 @@ route("POST /items.csv", require_login(function(_, call)
     state.set(keys[item.number] or new_key(), item)
   end
   return nil, 303, { Location = "/" }
-end))
+end)
 
 function test_keeps_numbers_unique(_, call)
   login.add("Ada", "correct horse")
@@ -225,5 +216,5 @@ function test_keeps_numbers_unique(_, call)
   assert(save("", "C1", "Mocha") == 303)
   assert(save("", "c1", "Espresso") == 422)
   assert(save("00000001", "C1", "Café crème") == 303) -- an item can keep its own number
-  assert(GET({ q = "CREME cafe" }, call):find("Café crème", 1, true))
+  assert(route("GET /{$}")({ q = "CREME cafe" }, call):find("Café crème", 1, true))
 end

@@ -1,31 +1,23 @@
 -- scripts/members.lua
-object.access = { GET = "public", POST = "public" } -- each handler checks that the user is logged in
+object.access = { GET = "public", POST = "public" } -- web.route checks that the user is logged in
 
 local login = require "station.login"
-local validate = require "station.validate"
+local web = require "station.web"
 local page = embed "page.html"
 route("GET /site.css", embed "lib/site.css")
 
-function GET(_, call)
-  local name = login.user(call)
-  if not name then
-    return login.page(call)
-  end
-  local notes = state.list{ prefix = "note:", reverse = true, limit = 50 }
-  return html.render(page, { name = name, notes = notes }), 200, "text/html"
-end
+local NOTE = { text = { max = 3000, label = "Your note" } }
 
-function POST(request, call)
-  local name = login.user(call)
-  if not name then
-    return login.page(call)
-  end
-  local note, _, problem = validate(request, { text = { max = 3000, label = "Your note" } })
-  if not note then fail(422, "bad_note", problem) end
+web.route("GET /{$}", { access = "user" }, function(_, call)
+  local notes = state.list{ prefix = "note:", reverse = true, limit = 50 }
+  return html.render(page, { name = call.account.name, notes = notes }), 200, "text/html"
+end)
+
+web.route("POST /{$}", { access = "user", input = NOTE }, function(note, call)
   local key = string.format("note:%08d", state.incr("notes"))
-  state.set(key, { from = name, text = note.text })
+  state.set(key, { from = call.account.name, text = note.text })
   return nil, 303, { Location = "/" }
-end
+end)
 
 function test_only_members_can_post()
   local note = { form = { text = "Tea at five" }, visitor = true }
