@@ -27,6 +27,7 @@ func luarc() ([]byte, error) {
 	}
 	b, err := json.MarshalIndent(map[string]any{
 		"$schema":             "https://raw.githubusercontent.com/LuaLS/vscode-lua/master/setting/schema.json",
+		"diagnostics.globals": []string{"object"},
 		"runtime.version":     "Lua 5.1",
 		"runtime.builtin":     builtin,
 		"workspace.library":   []string{stubFolder},

@@ -160,7 +160,7 @@ local function merge(c, call, name, stored)
   local theirs, base = fields.text(current, rule), last(call.form, name .. ".base") or digest("") -- the form may lack a new field
   local text, problem = fields.text(last(call.form, name), {}), nil
   if rule.format == "image" then text, problem = chosen_picture(c, call, name) end
-  if stored and digest(text) == base then text = theirs end
+  if stored and digest(text) == base and not call.form[name .. ".edited"] then text = theirs end
   if rule.format == "image" and text ~= "" and text ~= theirs and not pictures.exists(text) then text, problem = "", texts.picture_gone end
 
   local value, invalid = fields.parse(text, name, rule)
@@ -191,6 +191,7 @@ local function store(c, key, record, inputs)
 end
 
 local function save(c, request, call)
+  if call.json ~= nil then fail(415, "form_required", "The editor accepts only forms, not JSON.") end
   local id = request.id == "new" and crypto.uuid() or request.id
   local key, stored = load(c, id)
   local form, deleting = { id = html.url(id), new = not stored, inputs = {} }, call.form[".delete"]
@@ -250,7 +251,7 @@ local function add_collection(_, name, options)
   assert(c.rules and c.fields and c.fields[1], "rules and a list of fields are required")
   assert(c.prefix:sub(1, 6) ~= ("login:"):sub(1, #c.prefix), "the prefix must not cover the keys of the login module")
   declare.rules("rules", c.rules)
-  declare.options(c.picture, { width = "number", height = "number", fit = "string", quality = "number" })
+  pictures.check_options(c.picture)
   for _, column in pairs(c.columns) do assert(c.rules[column], "columns: there is no rule for '" .. tostring(column) .. "'") end
   assert(not c.sort or c.rules[c.sort], "sort: there is no rule for '" .. tostring(c.sort) .. "'")
   for _, field in ipairs(c.fields) do add_field(c, field) end

@@ -4,9 +4,11 @@ local validate = require "station.validate"
 local declare = require "station.web.declare"
 local openapi = require "station.web.openapi"
 
+local _, _, scratch = ...
 local web = {}
 local files = files -- a script may use this name for a global of its own
 local documented = {} -- the routes in the OpenAPI document
+local spellings = {} -- their paths, by the path without the names of its parameters
 
 local OPTIONS = { access = "any", input = "table", partial = "boolean", output = "table", summary = "string" }
 local NONE = {}
@@ -19,9 +21,11 @@ local function restricted(roles, handler)
   local login, texts = require "station.login", require "station.login.texts" -- here, so that a public API gets no login routes
   local function refuse(status, code) fail(status, code, login.texts[code] or texts[code]) end
   return function(request, call)
-    if not call.account then -- object.before or a site's guard may have set it
+    -- object.before or a site's guard may have set the account. A test may pass the same table again after another login.
+    if not call.account or call.account == scratch().account then
       local name, role = login.user(call)
       call.account = { name = name, role = role }
+      scratch().account = call.account
     end
     local account = call.account
     if type(account) ~= "table" then error("call.account must be a table with a name and a role, got " .. type(account), 0) end
@@ -29,6 +33,7 @@ local function restricted(roles, handler)
       if wants_page(call) then return login.page(call) end
       refuse(401, "login_required")
     end
+    account.role = type(account.role) == "string" and utf8.key(account.role) or nil
     if roles and not roles[account.role] then refuse(403, "role_required") end
     return handler(request, call)
   end
@@ -60,7 +65,8 @@ local function read_input(r, request, call)
   local is_object = type(body) == "table" and body[1] == nil
   for name, rule in pairs(r.input) do
     if rule.each and type(request[name]) == "string" and not (is_object and body[name]) then -- `request` has only the last value
-      request[name] = form[name] or call.query[name] or request[name]
+      local values = form[name] or call.query[name] or NONE
+      if table.concat(values) ~= "" then request[name] = values end
     end
   end
 
@@ -126,6 +132,14 @@ local function output_rule(output)
   return is_list and { type = "list", each = record } or record
 end
 
+local function document(r)
+  local shape = r.path:gsub("{[^$.}]+", "{")
+  local first = spellings[shape] or r.path
+  assert(first == r.path, "OpenAPI needs the same parameter names as in " .. first)
+  spellings[shape] = r.path
+  table.insert(documented, r)
+end
+
 local function add_route(position, pattern, options, handler)
   declare.options(options, OPTIONS)
   assert(type(handler) == "function", "the third argument must be a function")
@@ -152,7 +166,7 @@ local function add_route(position, pattern, options, handler)
 
   handler = checked(r, handler)
   handler = route(pattern, access == "public" and handler or restricted(roles, handler))
-  if r.input or r.output or r.summary then table.insert(documented, r) end
+  if r.input or r.output or r.summary then document(r) end
   return handler
 end
 
@@ -189,7 +203,8 @@ function web.app(folder)
     local path = request[call.route:match("{([^{]+)%.%.%.}$") or error('web.app needs a route such as "GET /{path...}"', 0)]
     local name, headers = (folder .. "/" .. path):gsub("/$", "/index.html"), {}
     if path:find("^assets/") then -- the names of these files change with their contents
-      headers["Cache-Control"] = "public, max-age=31536000, immutable"
+      local may_be_guarded = call.headers.cookie or call.headers.authorization
+      headers["Cache-Control"] = (may_be_guarded and "private" or "public") .. ", max-age=31536000, immutable"
     elseif not files.exists(name) then
       if files.exists(name .. "/index.html") then -- its relative links need the trailing slash
         return nil, 307, { Location = call.path .. "/" .. call.raw_query:gsub("^.", "?%0") }

@@ -49,6 +49,12 @@ func TestEditorInBrowser(t *testing.T) {
 	post("/login", "name=ann&password=correct+horse")
 	ann.press("Save")
 	ann.waitForText("Saved.")
+
+	// The Back button must not pair Bob's old title with the digest of Ann's.
+	do(t, bob.ctx, chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
+	bob.waitForText("Remove the picture")
+	bob.press("Save")
+	waitForCondition(t, bob.ctx, "the editor responds", `/Saved\.|The other version/.test(document.body.innerText)`)
 	bob.open(site)
 	bob.waitForText("Rye every day")
 	bob.waitForText("only three days")

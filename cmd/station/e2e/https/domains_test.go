@@ -186,6 +186,10 @@ route("GET /link", function(_, call) login.add("new") return (login.link(call, "
 		sent := location(began).Query()
 		query := url.Values{"code": sent["nonce"], "state": {strings.Replace(sent.Get("state"), ".ada", "."+c.relayedTo, 1)}}
 		at := location(get("https://teams.example.com"+done+query.Encode(), ""))
+		image := stationtest.Send(t, s.Client, http.MethodGet, at.String(), "", map[string]string{"Sec-Fetch-Dest": "image"})
+		if image.Status != http.StatusForbidden {
+			t.Errorf("%v: an image got %v, want 403", c, image)
+		}
 		if at.Host != c.arrives {
 			at = location(get(at.String(), ""))
 		}

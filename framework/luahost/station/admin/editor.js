@@ -1,6 +1,7 @@
 // Conveniences for the editor's form, which also works without them.
 const main = document.querySelector('main');
 const notice = () => main.querySelector('[role=alert]');
+const edited = new Set(); // after a lost response, even changing a field back to its first value is a change
 let unsaved = false;
 
 addEventListener('beforeunload', event => unsaved && event.preventDefault());
@@ -8,6 +9,7 @@ addEventListener('pageshow', () => { main.inert = false; });
 
 main.addEventListener('input', ({ target }) => {
   unsaved ||= target.matches('.editor *');
+  edited.add(target.name);
   if (!target.files?.[0]) return;
   Object.assign(target.closest('.picture').querySelector('img'), { src: URL.createObjectURL(target.files[0]), hidden: false });
 });
@@ -25,6 +27,7 @@ main.addEventListener('submit', async event => {
   if (!form.classList.contains('editor')) return;
   event.preventDefault();
   const body = new FormData(form, event.submitter);
+  for (const name of edited) body.append(`${name}.edited`, '1');
   main.querySelector('[popover]')?.togglePopover(false);
   main.inert = true;
   const response = await fetch(form.getAttribute('action'), { method: 'POST', body }).catch(() => null);
@@ -35,6 +38,7 @@ main.addEventListener('submit', async event => {
   const page = new DOMParser().parseFromString(await response?.clone().text().catch(() => ''), 'text/html');
   main.inert = false;
   if (!response?.headers.get('Content-Type')?.startsWith('text/html') || !page.querySelector('.editor')) return report(response);
+  edited.clear();
   main.replaceChildren(...page.querySelector('main').children);
   notice().focus();
 });

@@ -7,6 +7,8 @@
 -- try_resize works like image.resize, but returns nil and the error code if the image is invalid.
 local _, _, _, try_resize = ...
 
+local declare = require "station.web.declare"
+
 local pictures = {}
 local files, image = files, image -- a script may use these names for globals of its own
 local fields = {} -- the key prefix and the name of each image field
@@ -51,6 +53,13 @@ function pictures.sweep()
   end
 end
 
+-- Raises an error for the usual mistakes in the options of image.resize, which cannot run while the script loads.
+function pictures.check_options(o)
+  declare.options(o, { width = "number", height = "number", fit = "string", quality = "number" })
+  assert((o.fit or "contain") == "contain" or o.fit == "cover" and o.width and o.height,
+    'picture: fit must be "contain", or "cover" with both width and height')
+end
+
 -- Stores an upload as a released picture, and returns its URL, or nil and the name of a text.
 function pictures.store(upload, options)
   local file, code = try_resize(upload, "pictures/new/upload.jpg", options)
@@ -69,7 +78,7 @@ function pictures.serve_any(request)
 end
 
 local function serve_used(request)
-  if not is_used("/pictures/" .. request.file:gsub("%.small%.jpg$", ".jpg")) then fail(404, "no_such_file", "There is no such picture.") end
+  if not is_used("/pictures/" .. request.file:gsub("%.small%.jpg$", ".jpg")) then return "There is no such picture.", 404 end
   return files.response("pictures/" .. request.file)
 end
 

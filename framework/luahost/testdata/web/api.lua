@@ -61,13 +61,17 @@ function test_unknown_fields()
   has(test.request("PUT /items/1", { form = { title = "a", button = "x" } }), 201)
 end
 
+-- https://github.com/fastify/fastify/pull/2851
+-- https://github.com/fastify/fastify/pull/6452
 function test_queries_and_forms()
+  same(test.request("GET /search/0?tag=").json, { n = 0 })
   same(test.request("GET /search/7?tag=a&tag=b&n=8&x=1").json, { n = 7, tag = { "a", "b" } })
   same(test.request("POST /search", { form = { n = "1", tag = "a" } }).json, { n = 1, tag = { "a" } })
   has(test.request("GET /search/x"), 422, "whole number")
   has(test.request("POST /search?tag=b", { json = { n = 1, tag = "a" } }), 422, "must be a list")
 end
 
+-- https://github.com/fastapi/fastapi/issues/847
 function test_output()
   local function get(items)
     state.set("items", items)
@@ -110,6 +114,17 @@ function test_app()
     has(test.request("GET " .. path), 404)
   end
   has(test.request("GET /%2e%2e/secret"), 404)
-  assert(test.request("GET /assets/a.js").headers["Cache-Control"]:find("immutable"))
+  assert(test.request("GET /assets/a.js").headers["Cache-Control"]:find("^public.*immutable"))
+  assert(test.request("GET /assets/a.js", { cookies = { login = "x" } }).headers["Cache-Control"]:find("^private.*immutable"))
   assert(not has(test.request("GET /assets/b.js", PAGE), 404).headers["Cache-Control"]:find("immutable"))
+end
+
+function test_calling_a_handler_directly(request, call)
+  for _, name in ipairs{ "ada", "bob" } do
+    client.user(name)
+    require("station.login").enter(call, name)
+    same(route("GET /me")(request, call).name, name)
+  end
+  call.account = { name = "eve", role = "Admin" }
+  same(route("GET /staff")(request, call).role, "admin")
 end

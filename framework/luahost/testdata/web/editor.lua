@@ -107,10 +107,14 @@ function test_unusual_keys()
   has(ann("POST /admin/news/" .. ("x"):rep(600), { form = { title = "a", [".new"] = "1" } }), 404)
 end
 
+-- https://github.com/payloadcms/payload/issues/15486
+-- https://github.com/wagtail/wagtail/issues/12158
 function test_two_editors()
   local ann, form = open{ title = "Rye", shown = true }
   has(submit(ann, form, { title = "Spelt", shown = false }), 303)
   has(submit(ann, form, { price = "2" }), 303)
+  has(submit(ann, form, { ["title.edited"] = "1" }), 409)
+  has(ann("POST /admin/news/1", { json = { title = "Oat" } }), 415)
   has(submit(ann, form, { [".delete"] = "1" }), 409, "not deleted")
   form = has(submit(ann, form, { title = "Wheat" }), 409, "<span>Spelt</span>")
   state.update("news:1", function(entry) entry.title = "Oat" return entry end)
@@ -123,6 +127,7 @@ function test_two_editors()
   same(only().title, "Wheat")
 end
 
+-- https://github.com/qlicker/qlicker/issues/103
 function test_life_of_a_picture()
   local ann = open{ title = "Rye" }
   local function save(changes, uploads)

@@ -23,3 +23,10 @@ function test_mounted_script()
   end
   has(ann("GET /shops/south/admin/goods"), 200, "nothing here")
 end
+
+function test_only_the_accounts_of_the_site_count()
+  local cy = { visitor = true, headers = { Authorization = "Bearer " .. has(test.request("PUT /shops/north/"), 200, "login_").body } }
+  has(test.request("GET /shops/north/admin/goods", cy), 401)
+  has(test.request("GET /shops/north/login/accounts", cy), 404)
+  has(test.request("GET /shops/north/admin", { headers = { Accept = "text/html" } }), 401, 'action="/login"')
+end
