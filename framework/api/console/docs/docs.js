@@ -1,6 +1,8 @@
 // Enhances the server-rendered documentation pages, which also work without JavaScript.
 import { lowlight } from '../lib/highlight.js';
 
+lowlight.registerAlias({ javascript: ['ts', 'tsx'] }); // close enough to do without a TypeScript grammar
+
 // toDOM converts a node of lowlight's tree to a string or an element.
 function toDOM(node) {
   if (node.type === 'text') return node.value;
