@@ -69,13 +69,15 @@ func buildApp(t *testing.T, builds ...string) string {
 	return folder
 }
 
-// TestBuiltApp serves an app as the recipe describes while new builds are deployed. Every page that a visitor opens must work and must
+// TestBuiltApp serves an app with web.app while new builds are deployed. Every page that a visitor opens must work and must
 // load all of its assets from the same build. A visitor's upload must not replace any of the app's files.
 func TestBuiltApp(t *testing.T) {
 	ctx := browser(t)
 	builds := buildApp(t, "one", "two")
-	s := launchSites(t, map[string]string{"shop": recipe(t, "shop") + `
+	s := launchSites(t, map[string]string{"shop": `
+local web = require "station.web"
 object.access = "public"
+route("GET /{path...}", web.app "app")
 route("POST /upload", function(_, call)
   for _, upload in ipairs(call.uploads) do files.put(upload.name, upload) end
 end)`})
@@ -135,7 +137,7 @@ func openAppPage(t *testing.T, ctx context.Context, address string, builds ...st
 func checkAppFiles(t *testing.T, site string) {
 	t.Helper()
 	c := stationtest.LoopbackClient()
-	page := stationtest.Send(t, c, "GET", site+"/cart", "", nil)
+	page := stationtest.Send(t, c, "GET", site+"/cart", "", map[string]string{"Accept": "text/html"})
 	tag := page.Header.Get("ETag")
 	r := stationtest.Send(t, c, "GET", site+"/", "", map[string]string{"If-None-Match": tag})
 	if tag == "" || r.Status != http.StatusNotModified || r.Header.Get("Cache-Control") != "private, no-cache" {
@@ -198,16 +200,4 @@ func appFiles(t *testing.T, s *stationtest.Station) map[string]string {
 		all[cells[0]] = cells[len(cells)-1]
 	}
 	return all
-}
-
-// recipe returns the source of a script in docs/recipes.
-func recipe(t *testing.T, name string) string {
-	t.Helper()
-	for _, b := range stationtest.CodeBlocks(t, "docs/recipes") {
-		if strings.HasPrefix(b.Text, "-- scripts/"+name+".lua\n") {
-			return b.Text
-		}
-	}
-	t.Fatalf("docs/recipes has no scripts/%s.lua", name)
-	return ""
 }

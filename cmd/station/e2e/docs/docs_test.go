@@ -51,6 +51,9 @@ func TestDocs(t *testing.T) {
 	testenv.Program(t, "curl")
 	for _, path := range selfContained {
 		for _, page := range stationtest.Pages(t, path) {
+			if page.Path == "recipes/built-app" {
+				continue // needs npm, so TestTodoApp in the browser package covers it
+			}
 			if blocks := stationtest.ParseCodeBlocks(page.Markdown); len(blocks) > 0 {
 				t.Run(page.Path, func(t *testing.T) { runExamples(t, blocks) })
 			}

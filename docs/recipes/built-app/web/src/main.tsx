@@ -1,0 +1,6 @@
+// web/src/main.tsx
+import { StrictMode } from "react"
+import { createRoot } from "react-dom/client"
+import { App } from "./App"
+
+createRoot(document.getElementById("app")!).render(<StrictMode><App /></StrictMode>)
