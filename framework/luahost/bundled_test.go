@@ -63,7 +63,7 @@ func TestDeclarationErrors(t *testing.T) {
 		{route, "access = 'admin'", "web.route: access must be"},
 		{route, "access = {}", "web.route: access must be"},
 		{route, "access = {'a', admin = true}", "web.route: access must be"},
-		{public, "ouput = {}", "web.route: there is no option 'ouput'; use access, input, partial, output, summary"},
+		{public, "returns = {}", "web.route: there is no option 'returns'; use access, input, partial, output, summary"},
 		{public, "partial = true", "web.route: partial needs"},
 		{public, "input = {a = {maxx = 1}}", "web.route: input: a: unknown option 'maxx'"},
 		{public, "input = {a = {type = 'table', fields = {}}}", "web.route: input: a: a query string cannot"},

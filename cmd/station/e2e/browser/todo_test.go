@@ -118,7 +118,7 @@ func checkOpenAPI(t *testing.T, web string, local *stationtest.Station) {
 var typeMistakes = []struct{ name, code, right, wrong string }{
 	{"path", `api.GET("/api/$")`, "session", "sesion"},
 	{"body-type", `api.POST("/api/todos", { body: { title: $ } })`, `"Tea"`, "7"},
-	{"response-field", `(await api.GET("/api/session")).data?.$`, "name", "nmae"},
+	{"response-field", `(await api.GET("/api/session")).data?.$`, "name", "names"},
 	{"live-path", `useLive("/api/$")`, "session", "sesion"},
 	{"live-path-without-get", `useLive("/api/$")`, "session", "users"},
 	{"live-missing-argument", `useLive("/api/lists/{list}"$)`, `, { path: { list: "all" } }`, ""},

@@ -31,7 +31,8 @@ func TestEditorOnDomain(t *testing.T) {
 	awaitPage(t, s.PublicURL, "acme.com", "team:ada")
 	send := func(method, host, path, body string, header map[string]string, want int) stationtest.Response {
 		t.Helper()
-		r := stationtest.Send(t, stationtest.LoopbackClient(), method, strings.Replace(s.PublicURL, "127.0.0.1", host, 1)+path, body, header)
+		site := strings.Replace(s.PublicURL, "127.0.0.1", host, 1)
+		r := stationtest.Send(t, stationtest.LoopbackClient(), method, site+path, body, header)
 		if r.Status != want {
 			t.Fatalf("%s %s%s: got %s, want %d", method, host, path, r, want)
 		}
