@@ -3,6 +3,7 @@
 export default [
 ["call.method","","string the request's HTTP method, whichever function handles it"],
 ["call.path","","string as sent by the client, without the query"],
+["call.mount","","string the part of `path` before the route, such as \"/carts/7f3a\"; empty on the object's own site"],
 ["call.route","","string the pattern of the route that handles the request, such as \"GET /items/{id}\"; use it in object.before"],
 ["call.raw_query","","string as sent by the client, without the \"?\""],
 ["call.query","","table<string, string[]>"],

@@ -85,7 +85,8 @@ function Keys({ id, query, open, onOpen }) {
       <${Links} id=${id} folder=${found.folder} groups=${groups.filter(group => !sections.includes(group))} />
       <${Pages} cursors=${cursors} next=${found.next_cursor} onMove=${cursors => setAt({ prefix, cursors })} />
       ${sections.map(
-        group => html`<${Section} key=${group.key} id=${id} group=${group} folder=${found.folder} open=${open} onOpen=${onOpen} />`,
+        group =>
+          html`<${Section} key=${group.key} id=${id} group=${group} folder=${found.folder} open=${open} onOpen=${onOpen} />`,
       )}
     </div>`;
   }
