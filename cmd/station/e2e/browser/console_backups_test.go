@@ -117,6 +117,13 @@ func TestConsoleRestores(t *testing.T) {
 	o.restoreFrom(false, "cart:a")
 	o.press("Restore")
 	o.waitForText("Created cart:a.")
+
+	// A dialog can be reopened before the browser has reported that it was closed.
+	do(t, o.ctx, chromedp.Evaluate[chromedp.Void](`(async () => {
+		await document.querySelector("dialog[open] .row.end button").click()
+		document.querySelector("tbody button").click()
+	})()`, chromedp.EvalAwaitPromise))
+	o.write("Object ID", "shop")
 	wantPrice(t, s, "cart:a", "12")
 	s.Shutdown()
 }

@@ -110,10 +110,15 @@ export function ConfirmDialog() {
 export function Dialog({ title, onClose, children }) {
   const box = useRef();
   useEffect(() => box.current.showModal(), []);
-  return html`<dialog ref=${box} class="question form" aria-label=${title} onClose=${onClose}><h2>${title}</h2>${children}</dialog>`;
+  const closed = () => box.current && onClose();
+  return html`<dialog ref=${box} class="question form" aria-label=${title} onClose=${closed}><h2>${title}</h2>${children}</dialog>`;
 }
 
-export const closeDialog = event => event.target.closest('dialog').close();
+export function closeDialog(event) {
+  const dialog = event.target.closest('dialog');
+  dialog.close();
+  dialog.dispatchEvent(new Event('close')); // the browser's own event can come after the next click, and would undo it
+}
 
 export function Menu({ label, children }) {
   const box = useRef();
