@@ -41,7 +41,8 @@ func (c *cache) takeTurn(ctx context.Context, object id.Object, client netip.Add
 		leaveClient()
 		return nil, err
 	}
-	if pause := c.rest(0, 0); pause > time.Millisecond { // shorter pauses add up
+	// Pay for sending now. The turn ends before its result is known, so one address could otherwise run up a debt that delays the others.
+	if pause := c.rest(sendCost, 0) - sendCost; pause > time.Millisecond { // shorter pauses add up
 		timeutil.Sleep(ctx, pause)
 	}
 	if err := s.cores.Acquire(ctx, 1); err != nil {

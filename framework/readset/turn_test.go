@@ -25,7 +25,7 @@ func TestTurns(t *testing.T) {
 		client  string
 		want    time.Duration
 	}{
-		"the object rests":              {computes, "a", "192.0.2.2", 2 * time.Second},
+		"the object rests":              {computes, "a", "192.0.2.2", 2*time.Second + sendCost},
 		"the core is taken":             {computes, "b", "192.0.2.2", time.Second},
 		"a busy mailbox frees the core": {waits, "b", "192.0.2.2", idleTime},
 		"a fetch frees the object":      {fetches, "a", "192.0.2.2", 0},

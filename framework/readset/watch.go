@@ -183,10 +183,11 @@ func (w *Watch) Refresh(ctx context.Context) ([]byte, error) {
 	case !r.Watched:
 		return nil, errEnded
 	case sum == w.sum:
+		w.cache.rest(-sendCost, 0) // see takeTurn
 		return nil, nil
 	}
 	w.sum = sum
-	w.cache.rest(sendCost+byteCost*time.Duration(len(data)), 0)
+	w.cache.rest(byteCost*time.Duration(len(data)), 0)
 	return data, nil
 }
 
