@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/cmd/station/internal/client"
 	"github.com/dbbasic/station/cmd/station/internal/mcpserver"
-	"github.com/dbbasic/station/framework/sources/scripttest"
-	"github.com/dbbasic/station/framework/workspace/scriptdir"
+	"github.com/dbbasic/station/framework/code/sources/scripttest"
+	"github.com/dbbasic/station/framework/code/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/id"
 )
 

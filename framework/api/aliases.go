@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/dbbasic/station/framework/access/audit"
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

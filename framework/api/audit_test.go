@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/dbbasic/station/framework/access/audit"
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
-	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	deploys "github.com/dbbasic/station/framework/deploy"
+	deploys "github.com/dbbasic/station/framework/code/deploy"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -5,7 +5,7 @@ import (
 	"os"
 	"strconv"
 
-	"github.com/dbbasic/station/framework/filecache"
+	"github.com/dbbasic/station/framework/api/filecache"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/lease"
+	"github.com/dbbasic/station/framework/cluster/lease"
 	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

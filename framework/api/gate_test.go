@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/lease"
+	"github.com/dbbasic/station/framework/cluster/lease"
 )
 
 func newTestGate(t *testing.T, s Serving) *Gate {

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/dbbasic/station/framework/access/audit"
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
-	"github.com/dbbasic/station/framework/audit"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/token"
 )
 
 // TestGeneratedDocs checks the list of operations and the documented request limits.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/cluster/membership"
-	"github.com/dbbasic/station/framework/sources/scripttest"
+	"github.com/dbbasic/station/framework/code/sources/scripttest"
 	"github.com/dbbasic/station/sdk/id"
 )
 

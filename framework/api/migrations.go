@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/migrate"
+	"github.com/dbbasic/station/framework/services/migrate"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/query"
+	"github.com/dbbasic/station/framework/services/dataedit"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

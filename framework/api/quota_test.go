@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 

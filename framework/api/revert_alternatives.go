@@ -10,7 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model/history"
-	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/framework/services/revert"
 )
 
 // selectionParams are the parameters that determine what an undo does.

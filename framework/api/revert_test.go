@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/migration"
-	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/framework/services/revert"
 	"github.com/dbbasic/station/sdk/id"
 )
 

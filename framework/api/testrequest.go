@@ -7,14 +7,14 @@ import (
 	"net/http"
 	"net/netip"
 
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/code/sources/scripttest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
-	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/sources/scripttest"
-	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

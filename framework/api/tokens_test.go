@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )

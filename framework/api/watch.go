@@ -13,7 +13,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/events"
-	"github.com/dbbasic/station/framework/readset"
+	"github.com/dbbasic/station/framework/services/readset"
 	"github.com/dbbasic/station/sdk/transport"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )

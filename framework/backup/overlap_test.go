@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/framework/internal/rpc"
-	"github.com/dbbasic/station/framework/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model/instance"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
-	"github.com/dbbasic/station/framework/imaging"
 	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/luahost/imaging"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/stationlib"
 	"github.com/dbbasic/station/framework/luahost/routes"

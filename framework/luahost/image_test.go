@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/imaging"
+	"github.com/dbbasic/station/framework/luahost/imaging"
 	"github.com/dbbasic/station/framework/luahost/internal/stationlib"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"

@@ -10,12 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/framework/outgoing"
-	"github.com/dbbasic/station/framework/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/logs"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"

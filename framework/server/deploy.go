@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/dbbasic/station/framework/deploy"
+	"github.com/dbbasic/station/framework/code/deploy"
 )
 
 func (s *Server) createDeploy() part {

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/instances/domains"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/services/instances/domains"
 	"github.com/dbbasic/station/sdk/id"
 )
 

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/dbbasic/station/framework/filecache"
+	"github.com/dbbasic/station/framework/api/filecache"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 )

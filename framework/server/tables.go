@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/dbbasic/station/framework/reserved"
-	"github.com/dbbasic/station/framework/sources"
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/access/token"
+	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 )
 

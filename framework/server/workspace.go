@@ -3,8 +3,8 @@ package server
 import (
 	"context"
 
+	"github.com/dbbasic/station/framework/code/workspace"
 	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/framework/workspace"
 )
 
 // workspacePart synchronizes the scripts folder with the stored code. If the station does not watch the folder, the part only fills empty

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 

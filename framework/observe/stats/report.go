@@ -3,7 +3,7 @@ package stats
 import (
 	"time"
 
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/sdk/id"
 )
 

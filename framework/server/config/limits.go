@@ -8,11 +8,11 @@ import (
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
-	"github.com/dbbasic/station/framework/instances"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model/events"
+	"github.com/dbbasic/station/framework/services/instances"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/migrate"
 	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/services/migrate"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )

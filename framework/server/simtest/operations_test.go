@@ -7,7 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/revert"
+	"github.com/dbbasic/station/framework/services/revert"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -150,7 +150,7 @@ func (w *world) restoreTime(target int) time.Time {
 	return w.began.Add(time.Duration(target) * time.Millisecond)
 }
 
-// deploy commits a release to the registry, as framework/deploy does. That package cannot run in the simulation because it watches the file
+// deploy commits a release to the registry, as package deploy does. That package cannot run in the simulation because it watches the file
 // system and holds mutexes while it waits, which stops the simulated clock. TestClusterProjectRandomFaults covers both that package and
 // backups.
 func (s *station) deploy(next release) error {
@@ -189,7 +189,7 @@ func (r *run) serveNewest(serving uint64) uint64 {
 	return version
 }
 
-// followSource puts each new version into service, as framework/sources does.
+// followSource puts each new version into service, as framework/code/sources does.
 func (r *run) followSource(serving uint64) {
 	pause(r.ctx, r.jitter("follow")) // a station can crash at the instant at which it starts
 	for r.ctx.Err() == nil {

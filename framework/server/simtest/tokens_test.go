@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/access/token"
 )
 
 // issued is a token that a station has created. checker.mu guards its fields.

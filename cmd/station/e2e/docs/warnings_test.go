@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/framework/code/workspace/offline"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/workspace/offline"
 	"github.com/dbbasic/station/scripts"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model/instance"
-	"github.com/dbbasic/station/framework/scheduler"
+	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/id"
 )
 

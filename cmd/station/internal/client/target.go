@@ -16,7 +16,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/cmd/station/internal/remote"
-	"github.com/dbbasic/station/framework/token"
+	"github.com/dbbasic/station/framework/access/token"
 )
 
 // This file determines which station a command talks to and which token may be sent to that station.

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/code/workspace/scriptdir"
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/workspace/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

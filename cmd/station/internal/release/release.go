@@ -1,6 +1,6 @@
 // Package release implements "station deploy", "station rollback", "station pull" and "station deployments".
 //
-// The station plans, checks and applies a release (see framework/deploy). This package reads the project, shows the plan, uploads static
+// The station plans, checks and applies a release (see package deploy). This package reads the project, shows the plan, uploads static
 // files and monitors migrations. It treats the station's responses as untrusted: it escapes the text that it prints and validates the paths
 // that it writes to.
 package release

@@ -1,0 +1,174 @@
+package sources_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync/atomic"
+	"testing"
+
+	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+var errCrashed = errs.New(errs.Invalid, "", "The station has crashed.")
+
+// failAfter returns a hook that accepts n batches of commits and fails the rest with err.
+func failAfter(n int64, err error) *hook {
+	var seen atomic.Int64
+	return new(hook(func([]storage.Commit) error {
+		if seen.Add(1) > n {
+			return err
+		}
+		return nil
+	}))
+}
+
+// crashingImporter stores an import, and then keeps the station from doing anything else.
+type crashingImporter struct {
+	workspacetest.FaultyStore
+	station *fixture
+}
+
+func (i crashingImporter) Import(ctx context.Context, object id.Object, r io.Reader) (storage.ObjectInfo, error) {
+	info, err := i.FaultyStore.Import(ctx, object, r)
+	i.station.Before.Store(failAfter(0, errCrashed))
+	return info, cmp.Or[error](err, errCrashed)
+}
+
+// TestCrashAfterAnImport checks that an import that reached storage is served after a restart, under its new ID and with its modules.
+func TestCrashAfterAnImport(t *testing.T) {
+	from := newServer(t, "lib/m.lua", exports("old"), "sub/a.lua", callsAny)
+	from.Must(from.Put("lib_m", exports("new")))
+	b := newServer(t)
+	whole := from.Export("sub_a")
+	how := b.PrepareRestore("copy", whole)
+	if _, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(whole)); err == nil {
+		t.Fatal("the import finished")
+	}
+	b.Crash()
+	b.Before.Store(nil)
+	b.Boot()
+	b.WantServed("copy", "new")
+	if got := b.PathOf("copy"); got != "copy.lua" {
+		t.Errorf("path = %q, want copy.lua", got)
+	}
+}
+
+// TestCrashAfterRestoringARemovedObject checks that the object stays out of service, whether or not it replaces another one.
+func TestCrashAfterRestoringARemovedObject(t *testing.T) {
+	from := newServer(t, "a.lua", counting)
+	post(from, "a")
+	for _, files := range [][]string{nil, {"a.lua", returns("replaced")}} {
+		for _, s := range [][]*fixture{{newServer(t, files...)}, serverCluster(t, clustertest.NewMemory(), 2, files...)} {
+			b := s[0]
+			if files != nil {
+				expectAll(s, "a", "replaced")
+			}
+			how := sources.Restoration{Object: "a", Path: "a.lua", Head: 1, Removed: true, Replace: true}
+			_, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(from.Export("a")))
+			if err == nil {
+				t.Fatal("the restore finished")
+			}
+			b.Crash()
+			b.Before.Store(nil)
+			b.Boot()
+			b.WantServed("a", "not_found")
+			b.Must(b.Put("a", counting))
+			b.WantServed("a", "1")
+		}
+	}
+}
+
+// TestCrashWhileRestoringAModule crashes before each commit in turn. The module and its users must keep their current text.
+func TestCrashWhileRestoringAModule(t *testing.T) {
+	var backup []storage.Version
+	for i, name := range []string{"first", "second"} {
+		text := []byte(exports(name))
+		backup = append(backup, storage.Version{Number: uint64(i + 1), Path: "lib/m.lua", Hash: storage.Hash(text), Text: text})
+	}
+	files := []string{"lib/m.lua", exports("current"), "a.lua", callsAny}
+	for commits, finished := int64(0), false; !finished; commits++ {
+		finished = true
+		shared := clustertest.NewMemory()
+		for _, s := range [][]*fixture{{newServer(t, files...)}, serverCluster(t, shared, 2, files...)} {
+			b := s[0]
+			expectAll(s, "a", "current")
+			b.Before.Store(failAfter(commits, errCrashed))
+			_, err := b.Archives.RestoreModule(t.Context(), "lib/m.lua", backup, false)
+			if err != nil && !errors.Is(err, errCrashed) {
+				t.Fatal(err)
+			}
+			finished = finished && err == nil
+			b.Crash()
+			b.Before.Store(nil)
+			b.Boot()
+			if len(s) > 1 {
+				s = append(s, b.AddMember(shared))
+			}
+			for _, b := range s {
+				b.Has("lib_m", "a")
+				if m, _ := b.Lookup("lib_m"); string(m.Text) != exports("current") {
+					t.Errorf("after %d commits, %s has the module %q", commits, b.ID, m.Text)
+				}
+				b.WantServed("a", "current")
+			}
+			b.Must(b.Put("lib_m", exports("next")))
+			expectAll(s, "a", "next")
+		}
+	}
+}
+
+// TestUnknownOutcome checks that after an unacknowledged change, a server ends up serving whatever storage holds.
+func TestUnknownOutcome(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(b *fixture) error
+		want   string
+	}{
+		"save":     {func(b *fixture) error { return b.Put("a", returns("new")) }, "new"},
+		"module":   {func(b *fixture) error { return b.Put("lib_m", exports("new")) }, "new"},
+		"removal":  {func(b *fixture) error { return b.TakeOut("a.lua") }, "not_found"},
+		"deletion": {func(b *fixture) error { return b.DeleteObject("a") }, "not_found"},
+	} {
+		for _, stored := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, " stored=", stored), func(t *testing.T) {
+				b := newServer(t, "lib/m.lua", exports("old"), "a.lua", callsAny)
+				when, want := &b.Before, "old"
+				if stored {
+					when, want = &b.After, c.want
+				}
+				when.Store(failAfter(0, errs.New(errs.Unknown, "", "The storage died.")))
+				if err := c.change(b); !errs.Is(err, errs.Unknown) {
+					t.Errorf("got %v, want Unknown", err)
+				}
+				when.Store(nil)
+				b.Expect("a", want)
+				b.Until("the index agrees", func() bool { return (b.PathOf("a") == "") == (want == "not_found") })
+				b.Restart()
+				b.WantServed("a", want)
+			})
+		}
+	}
+}
+
+// TestApplyAfterAnUnknownOutcome checks that deploying the running script overrides a save that was stored but not acknowledged.
+func TestApplyAfterAnUnknownOutcome(t *testing.T) {
+	b := newServer(t, "a.lua", returns("old"))
+	b.Pause()
+	b.After.Store(failAfter(0, errs.New(errs.Unknown, "", "The storage died.")))
+	if err := b.Put("a", returns("new")); !errs.Is(err, errs.Unknown) {
+		t.Errorf("got %v, want Unknown", err)
+	}
+	b.After.Store(nil)
+	_, err := b.Apply(t.Context(), changeSet("a.lua", returns("old")))
+	b.Must(err)
+	b.Restart()
+	b.WantServed("a", "old")
+}

@@ -1,0 +1,33 @@
+package workspace_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func TestMain(m *testing.M) { os.Exit(testenv.Main(m, 16)) }
+
+type (
+	fixture = workspacetest.Station
+	hook    = workspacetest.Hook
+)
+
+// Short names for the helpers that most tests use.
+var (
+	broken           = workspacetest.Broken
+	calls            = workspacetest.Calls
+	callsAny         = workspacetest.CallsAny
+	changeSet        = workspacetest.ChangeSet
+	expectAll        = workspacetest.ExpectAll
+	exports          = workspacetest.Exports
+	newServer        = workspacetest.NewServer
+	newWorkspace     = workspacetest.New
+	onSave           = workspacetest.OnSave
+	returns          = workspacetest.Returns
+	shows            = workspacetest.Shows
+	withHost         = workspacetest.WithHost
+	workspaceCluster = workspacetest.NewCluster
+)
