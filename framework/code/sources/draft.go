@@ -48,7 +48,7 @@ func (r *Runner) Draft(ctx context.Context, p Publication) (Served, error) {
 		return Served{}, err
 	}
 	for _, name := range names {
-		if other := r.m.Sites.find(name); other != "" && other != p.Object {
+		if other := r.m.Sites.Owner(name); other != "" && other != p.Object {
 			return Served{}, draft.Script.nameTaken(name, other)
 		}
 	}

@@ -93,7 +93,7 @@ func (r *Runner) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, err
 	if t.Draft != nil {
 		result.Warnings = runs.Script.Warnings()
 		result.ErrorPage = func(values []model.Field) ([]byte, error) {
-			return r.m.Access.errorPage(ctx, runs.Script, result.Call.Caller, values)
+			return r.m.Access.ErrorPageOf(ctx, runs.Script, result.Call.Caller, values)
 		}
 	}
 	return result, nil
@@ -106,7 +106,7 @@ func (r *Runner) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Scrip
 	case !c.Visitor, c.Guard:
 		return nil
 	case t.Draft != nil:
-		return r.m.Access.admitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
+		return r.m.Access.AdmitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
 	}
 	return r.m.Access.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-func init() { startRetryTime, lateTime = 100*time.Millisecond, 100*time.Millisecond }
+func init() { startRetryTime = 100 * time.Millisecond }
 
 // Most tests are in package sources_test, because their fixture imports this package.
 const (
@@ -28,7 +28,3 @@ func (o *Manager) PublishUnchecked(ctx context.Context, p Publication) (Publishe
 }
 
 func (r *Runner) Slots() chan struct{} { return r.testRuns }
-
-func (s *Sites) Put(served Served) { s.putSite(served) }
-
-func (s *Sites) Drop(object id.Object) { s.dropSite(object) }

@@ -13,6 +13,7 @@ import (
 	"github.com/tidwall/btree"
 
 	"github.com/dbbasic/station/framework/access/token"
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/changefeed"
@@ -73,6 +74,15 @@ func (x *Index) Find(object id.Object) (Served, error) {
 		return Served{}, noSuchObject(object)
 	}
 	return s, err
+}
+
+// findSite implements sites.Access.Find.
+func (x *Index) findSite(object id.Object) (sites.Object, error) {
+	s, err := x.Find(object)
+	if err != nil {
+		return sites.Object{}, err
+	}
+	return sites.Object{Script: s.Script, OutOfService: s.OutOfService(), MayShare: s.Shares, MayMount: s.Script.mayHaveMounts}, nil
 }
 
 // CheckInService returns the error that Find would return.

@@ -37,23 +37,6 @@ func (x *Index) findScript(object id.Object) (Served, error) {
 	return s, nil
 }
 
-// Mounts returns the `object.mounts` of an object's script, and reports whether `object.before` guards them. The caller must not modify
-// the map.
-func (a *Access) Mounts(ctx context.Context, object id.Object) (mounts map[string]id.Object, guarded bool, err error) {
-	s, err := a.index.Find(object)
-	if err != nil || !s.Script.mayHaveMounts {
-		return nil, false, nil //nolint:nilerr // a missing object has no mounts
-	}
-	d, err := a.Declared(ctx, s.Script)
-	if err != nil {
-		return nil, false, err
-	}
-	if d.Late {
-		return nil, false, errs.New(errs.Busy, "", "The station is busy. Try again.")
-	}
-	return d.Mounts, d.Before, nil
-}
-
 // serveInstances tells the instances' manager which version of a script is in service. p is nil if there is none.
 func (o *Manager) serveInstances(object id.Object, version uint64, p *Script) {
 	switch {

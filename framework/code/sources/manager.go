@@ -1,6 +1,6 @@
 // Package sources puts the stored scripts into service as objects. Storage decides which code is live; in a cluster, the registry orders
-// the changes. The package never touches the file system. It also provides the features that depend on an object's script: metadata, access
-// checks, tests and dry runs. DESIGN.md describes its types.
+// the changes. The package never touches the file system. It also provides the features that depend on an object's script: metadata,
+// tests and dry runs. DESIGN.md describes its types.
 package sources
 
 import (
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/code/sources/scriptpath"
 	"github.com/dbbasic/station/framework/code/sources/scripttest"
 	"github.com/dbbasic/station/framework/internal/reserved"
@@ -84,12 +85,12 @@ type Manager struct {
 	Options
 	*Index
 
-	Access   *Access
+	Access   *sites.Access
 	Archives *Archives
 	Errors   *Errors
 	Reader   *Reader
 	Runner   *Runner
-	Sites    *Sites
+	Sites    *sites.Hosts
 
 	// These fields do not change after Start.
 	catalog     catalog
@@ -101,6 +102,7 @@ type Manager struct {
 	started     time.Time // zero before Start
 
 	switching sync.Mutex // held from a change of modules until the objects have switched to them; acquired before linking
+	claiming  sync.Mutex // held while a script with host names is saved
 
 	linking     sync.RWMutex // held for writing while a module changes; acquired before the locks field
 	locks       locks        // held while an object's source changes
@@ -132,12 +134,12 @@ func New(o Options) *Manager {
 	m.factsAtHome = rpc.Register(o.Homes, "/sources/facts", m.localFacts)
 	m.Errors = newErrors(m)
 	m.workspace = noWorkspace{m.Errors}
-	m.Access = &Access{index: m.Index, kernel: o.Kernel, log: o.Log}
+	m.Access = &sites.Access{Find: m.findSite, Kernel: o.Kernel, Log: o.Log}
 	m.Archives = &Archives{m: m, exports: make(chan struct{}, MaxExports)}
 	m.Archives.routedImport = rpc.RegisterStream(o.Homes, "/sources/import", m.Archives.importRouted)
 	m.Reader = &Reader{index: m.Index, access: m.Access, errors: m.Errors, store: o.Store}
 	m.Runner = &Runner{m: m, testRuns: make(chan struct{}, TestRuns), dryRuns: make(chan struct{}, maxDryRuns())}
-	m.Sites = newSites(o, m.Index, m.Access)
+	m.Sites = sites.NewHosts(m.Access, o.Store, o.Domain)
 	return m
 }
 
@@ -198,7 +200,11 @@ func (o *Manager) setObject(s Served, p *Script) {
 	s.Script, s.Shares = p, o.mentions(s, "cors")
 	o.Kernel.Serve(s.Object, kernel.Source{Version: s.Version, Program: p})
 	o.put(s)
-	o.Sites.putSite(s)
+	if o.mentions(s, "host") {
+		o.Sites.Put(s.Object, p)
+	} else {
+		o.Sites.Drop(s.Object)
+	}
 	o.serveInstances(s.Object, s.Version, p)
 }
 
@@ -229,7 +235,7 @@ func (o *Manager) unserve(object id.Object) (was Served, listed bool) {
 	o.serveInstances(object, 0, nil)
 	o.Kernel.Withdraw(object)
 	o.drop(object)
-	o.Sites.dropSite(object)
+	o.Sites.Drop(object)
 	o.Errors.clear(inStorage, object)
 	o.workspace.Changed(object, was.Path)
 	return was, true

@@ -19,7 +19,7 @@ type Metadata struct {
 	Path     string   // slash-separated script path, relative to the scripts folder
 	Version  uint64   // version in service; 0 if none has ever loaded
 	Hash     string   // hex SHA-256 of the source in service, or of the newest version if the object is out of service
-	Declared []byte   // the script's `object` table as JSON (see MaxDeclared); nil if there is none
+	Declared []byte   // the script's `object` table as JSON (see sites.MaxDeclared); nil if there is none
 	Methods  []string // methods handled at "/", in the order of the Allow header; empty for a module
 	Routes   []string // patterns of the other routes of the object's site, in script order
 
@@ -32,14 +32,9 @@ type Metadata struct {
 	SourceError *SourceError // nil if the newest code is in service
 }
 
-const (
-	// MaxCounted limits how many log entries Metadata counts and how many keys it lists, so that the cost of Metadata does
-	// not grow with the object's size.
-	MaxCounted = 1000
-	// MaxDeclared is the size limit of a script's declarations, in bytes. Fields that do not fit, or cannot be encoded
-	// as JSON, are omitted.
-	MaxDeclared = 64 << 10
-)
+// MaxCounted limits how many log entries Metadata counts and how many keys it lists, so that the cost of Metadata does
+// not grow with the object's size.
+const MaxCounted = 1000
 
 // Metadata returns the declarations and a summary of the stored data for an object or module. It bypasses the object's
 // mailbox, so it works even while calls are hanging.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/logs"
@@ -79,7 +80,7 @@ func TestMetadataIsBounded(t *testing.T) {
 				n, len(m.Keys), m.MoreKeys, m.Entries, m.MoreEntries)
 		}
 		var fields map[string]string
-		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > sources.MaxDeclared || len(fields) < 60 {
+		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > sites.MaxDeclared || len(fields) < 60 {
 			t.Errorf("declarations have %d bytes and %d fields, error %v", len(m.Declared), len(fields), err)
 		}
 	}

@@ -300,7 +300,7 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit, admitted ver
 		return registry.Published{}, err
 	}
 	if e.Base > 0 {
-		e.Version.NoHosts, err = o.Sites.inheritsNoHosts(ctx, e.Object, e.Version.Hash)
+		e.Version.NoHosts, err = o.inheritsNoHosts(ctx, e.Object, e.Version.Hash)
 		if err != nil {
 			return registry.Published{}, err
 		}

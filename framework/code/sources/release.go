@@ -53,7 +53,7 @@ func (o *Manager) NewRelease(ctx context.Context, plan Plan, author, message str
 			Removed: s.Action == Remove,
 			Version: registry.Version(v),
 		})
-		r.gainers[s.Object] = slices.ContainsFunc(s.hosts, func(name string) bool { return o.Sites.find(name) != s.Object })
+		r.gainers[s.Object] = slices.ContainsFunc(s.hosts, func(name string) bool { return o.Sites.Owner(name) != s.Object })
 	}
 	return r, nil
 }
@@ -109,8 +109,8 @@ func (o *Manager) ApplyRelease(ctx context.Context, r *Release) error {
 }
 
 func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
-	o.Sites.moving.Store(true)
-	defer o.Sites.moving.Store(false)
+	o.Sites.Moving.Store(true)
+	defer o.Sites.Moving.Store(false)
 	var gainers, others, removals []registry.Source
 	for _, s := range r.Sources {
 		switch {
@@ -148,7 +148,7 @@ func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
 		}
 	}
 	if !o.started.IsZero() {
-		_ = o.Sites.settle(ctx) // only avoids a false alarm about a moving host name; see setHostNames
+		_ = o.Sites.Settle(ctx) // only avoids a false alarm about a moving host name
 	}
 	return nil
 }

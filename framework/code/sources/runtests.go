@@ -103,7 +103,7 @@ func Isolated(scripts map[id.Object]*luahost.VM) *Manager {
 	o := New(Options{Log: slog.New(slog.DiscardHandler)})
 	for script, vm := range scripts {
 		s := Served{Source: model.Source{Object: script, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
-		s.Script.declared.Store(o.Access.declarations(vm))
+		s.Script.declared.Store(o.Access.Read(vm))
 		policy, err := vm.Instances()
 		s.Script.mayHaveInstances, s.Script.mayHaveMounts = true, true
 		s.Script.instances.Store(&instancesResult{policy, err})

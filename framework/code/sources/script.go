@@ -3,20 +3,16 @@ package sources
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/luahost/routes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/instance"
-	"github.com/dbbasic/station/framework/model/redact"
-	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -40,7 +36,7 @@ type Script struct {
 	lint     sync.Once
 	warnings []model.Warning
 
-	declared atomic.Pointer[Declared]       // cached by Access.Declared
+	declared atomic.Pointer[sites.Declared] // see Declared
 	saved    atomic.Pointer[time.Time]      // cached by Reader.Saved
 	recorded atomic.Bool                    // see Recorded
 	history  atomic.Pointer[history.Policy] // see History
@@ -144,6 +140,9 @@ func (s *Script) compile() (*luahost.Program, error) {
 	})
 	return s.program, s.err
 }
+
+// Declared implements sites.Script.
+func (s *Script) Declared() *atomic.Pointer[sites.Declared] { return &s.declared }
 
 // HasSchedules implements kernel.Program.
 func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("schedules")) }
@@ -255,76 +254,6 @@ func (s *Script) required() map[string]bool {
 	return p.Required(s.modules)
 }
 
-// maxDescription is the size limit of a description, in bytes.
-const maxDescription = 256
-
-// Declared holds the declarations of a script.
-type Declared struct {
-	Fields      []byte        // JSON
-	Routes      *routes.Table // nil if the script does not load
-	Access      routes.Access // what visitors may call
-	Methods     []string      // methods handled at "/"
-	Public      []string      // the subset of Methods that visitors may call
-	Hosts       []string      // host names of the object's site
-	Readers     []string      // origins that may read the object's responses
-	Redact      redact.Names  // masked in addition to the built-in names
-	ErrorPage   string        // the site's error page template; empty if there is none
-	Description string        // taken from Fields and truncated to maxDescription
-	Migrations  []string      // names in `object.migrations`, in order
-	Mounts      map[string]id.Object
-	Before      bool // the script sets `object.before`
-	Late        bool // loading timed out, so all other fields are empty
-}
-
-// Declared returns the declarations of a script. The first call loads the script in a script slot and caches the
-// result. A script that does not load declares nothing. A timeout is not cached, because the machine may just be busy.
-func (a *Access) Declared(ctx context.Context, s *Script) (*Declared, error) {
-	if d := s.declared.Load(); d != nil {
-		return d, nil
-	}
-	d := &Declared{}
-	var err error
-	waited := a.kernel.Occupy(ctx, func(pass func()) {
-		var vm *luahost.VM
-		if vm, err = s.Load(pass); err != nil {
-			return
-		}
-		defer vm.Close()
-		d = a.declarations(vm)
-	})
-	switch {
-	case waited != nil:
-		return nil, waited
-	case err != nil && !errs.Is(err, errs.Source) && s.text != nil:
-		return nil, err
-	case err != nil && errs.From(err).CodeOf() == "time_limit":
-		return &Declared{Late: true}, nil
-	}
-	s.declared.Store(d)
-	return d, nil
-}
-
-// declarations reads the declarations of a loaded script.
-func (a *Access) declarations(vm *luahost.VM) *Declared {
-	d := &Declared{}
-	d.Fields, d.Methods, d.Routes = vm.Declares(MaxDeclared), vm.Methods(), vm.Routes()
-	d.Description = description(d.Fields)
-	d.Hosts, _ = vm.Hosts()
-	d.Readers, _ = vm.Readers()
-	d.Mounts, _ = vm.Mounts()
-	d.Before = vm.HasBefore()
-	d.Redact = vm.Redact()
-	d.Migrations = vm.Migrations()
-	d.ErrorPage = vm.ErrorPage()
-	var wrong error
-	d.Access, wrong = vm.Access()
-	if wrong != nil {
-		a.log.Warn("object.access is invalid, so only operators can call the object", "error", wrong)
-	}
-	d.Public = d.Routes.Methods("/", d.Access)
-	return d
-}
-
 // Saved returns the time at which the running version of an object was saved.
 func (r *Reader) Saved(ctx context.Context, s Served) (time.Time, error) {
 	if t := s.Script.saved.Load(); t != nil {
@@ -336,36 +265,4 @@ func (r *Reader) Saved(ctx context.Context, s Served) (time.Time, error) {
 	}
 	s.Script.saved.Store(&list[0].Time)
 	return list[0].Time, nil
-}
-
-// description extracts the description from a script's declared fields. It ignores values that are not strings.
-func description(fields []byte) string {
-	var declared struct{ Description any }
-	if len(fields) == 0 || json.Unmarshal(fields, &declared) != nil {
-		return ""
-	}
-	text, _ := declared.Description.(string)
-	if len(text) > maxDescription {
-		text = strings.ToValidUTF8(text[:maxDescription-len("…")], "") + "…"
-	}
-	return text
-}
-
-// DeclaredBy returns the declarations of an object's script, loading the script if necessary. The declarations are empty if
-// the script does not load or the object is not in service.
-func (a *Access) DeclaredBy(ctx context.Context, object id.Object) (*Declared, error) {
-	s, err := a.index.Find(object)
-	if err != nil {
-		return &Declared{}, nil //nolint:nilerr // see above
-	}
-	return a.Declared(ctx, s.Script)
-}
-
-// Redaction returns the redaction rules that an object's script declares.
-func (a *Access) Redaction(ctx context.Context, object id.Object) (observe.Redaction, error) {
-	d, err := a.DeclaredBy(ctx, object)
-	if err != nil {
-		return observe.Redaction{}, err
-	}
-	return observe.Redaction{Names: d.Redact, Routes: d.Routes, Unknown: d.Late}, nil
 }

@@ -188,7 +188,7 @@ func TestNameWhileOthersLoad(t *testing.T) {
 	release := occupy(b)
 	defer release()
 	other.Script = b.NewScript("other.lua", other.Text)
-	b.Sites.Put(other)
+	b.Sites.Put(other.Object, other.Script)
 	b.WantSite("shop.example.com", "shop")
 	ctx, gone := context.WithCancel(t.Context())
 	gone()
@@ -211,7 +211,7 @@ func TestNameOfLoadingScript(t *testing.T) {
 	release := occupy(b)
 	b.Sites.Drop("shop")
 	s.Script = b.NewScript("shop.lua", s.Text)
-	b.Sites.Put(s)
+	b.Sites.Put(s.Object, s.Script)
 	time.AfterFunc(50*time.Millisecond, release)
 	b.WantSite("shop.example.com", "shop")
 

@@ -79,7 +79,7 @@ func (o *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	resolving, stopResolving := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
 	var all sync.WaitGroup
-	all.Go(func() { o.Sites.resolveSites(resolving) })
+	all.Go(func() { o.Sites.Run(resolving) })
 	all.Go(func() { o.retry(ctx) })
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })

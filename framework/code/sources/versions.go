@@ -8,6 +8,7 @@ import (
 
 	"github.com/aymanbagabas/go-udiff"
 
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -18,7 +19,7 @@ import (
 // Reader reads the stored versions and the metadata of objects and modules.
 type Reader struct {
 	index  *Index
-	access *Access
+	access *sites.Access
 	errors *Errors
 	store  Store
 }

@@ -115,6 +115,7 @@ func (b *Station) TryBoot() error {
 		Catalog:  reserved.NewTable(store, clock, b.ID, "scripts"),
 		Registry: r, Founder: r != nil && (*b.members.Load())[0] == b, History: b.fetchVersions,
 	})
+	b.Sites.RetryDelay = 100 * time.Millisecond
 	b.present.Store(b.Manager)
 	b.Storage, b.Workspace, b.Pause = store, nil, func() {}
 	b.Crash = sync.OnceFunc(func() {

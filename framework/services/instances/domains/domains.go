@@ -45,7 +45,7 @@ var (
 	}
 )
 
-// Sites maps the names in `object.host` to objects, and back. *sources.Sites implements it.
+// Sites maps the names in `object.host` to objects, and back. *sites.Hosts implements it.
 type Sites interface {
 	Site(ctx context.Context, name string) (id.Object, error)
 	NamesOf(ctx context.Context, script id.Object) ([]string, error)

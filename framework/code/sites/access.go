@@ -1,4 +1,4 @@
-package sources
+package sites
 
 import (
 	"cmp"
@@ -18,9 +18,18 @@ import (
 
 // Access reads the declarations of scripts, and uses them to decide who may call an object and see its errors.
 type Access struct {
-	index  *Index
-	kernel *kernel.Dispatcher
-	log    *slog.Logger
+	// Find returns an error if the object is not listed. For an instance, which need not exist, it returns the entry of the script.
+	Find   func(id.Object) (Object, error)
+	Kernel *kernel.Dispatcher
+	Log    *slog.Logger
+}
+
+// Object holds what is known about an object without loading its script.
+type Object struct {
+	Script       Script
+	OutOfService error // why the script cannot be read, or nil
+	MayShare     bool  // the script might set `object.cors`
+	MayMount     bool  // the script might set `object.mounts`
 }
 
 // Admit checks whether an external request may reach an object, before the request body is read. route is as in model.Call.
@@ -30,18 +39,18 @@ func (a *Access) Admit(ctx context.Context, caller id.Caller, object id.Object, 
 	if caller.Has(id.RoleOperator) {
 		return nil
 	}
-	s, err := a.index.Find(object)
+	s, err := a.Find(object)
 	if err != nil {
 		return model.NotPublic(route)
 	}
-	if s.OutOfService() != nil { // the script cannot be read, so it is unknown whether the object is public
+	if s.OutOfService != nil { // the script cannot be read, so it is unknown whether the object is public
 		return errs.New(errs.Unavailable, "out_of_service", "The object %q is out of service.", object)
 	}
-	return a.admitScript(ctx, s.Script, caller, object, method, route)
+	return a.AdmitScript(ctx, s.Script, caller, object, method, route)
 }
 
-// admitScript checks a caller who is not an operator against the `object.access` of a script.
-func (a *Access) admitScript(ctx context.Context, script *Script, caller id.Caller, object id.Object, method, route string) error {
+// AdmitScript checks a caller who is not an operator against the `object.access` of a script.
+func (a *Access) AdmitScript(ctx context.Context, script Script, caller id.Caller, object id.Object, method, route string) error {
 	d, err := a.Declared(ctx, script)
 	switch {
 	case err != nil:
@@ -70,8 +79,8 @@ func (a *Access) admitScript(ctx context.Context, script *Script, caller id.Call
 // Readers returns the origins that `object.cors` allows to read the object's responses. For a private object the list is
 // empty, so that the object's existence stays hidden.
 func (a *Access) Readers(ctx context.Context, object id.Object) ([]string, error) {
-	s, err := a.index.Find(object)
-	if err != nil || !s.Shares {
+	s, err := a.Find(object)
+	if err != nil || !s.MayShare {
 		return nil, nil //nolint:nilerr // a missing object allows no origins
 	}
 	d, err := a.Declared(ctx, s.Script)
@@ -84,19 +93,20 @@ func (a *Access) Readers(ctx context.Context, object id.Object) ([]string, error
 // ErrorPage renders the `object.error_page` template. It returns nil if there is no template, or if the caller has no access to
 // any of the object's routes.
 func (a *Access) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
-	s, err := a.index.Find(object)
+	s, err := a.Find(object)
 	if err != nil {
 		return nil, nil //nolint:nilerr // a missing object has no error page
 	}
-	return a.errorPage(ctx, s.Script, caller, values)
+	return a.ErrorPageOf(ctx, s.Script, caller, values)
 }
 
-func (a *Access) errorPage(ctx context.Context, script *Script, caller id.Caller, values []model.Field) ([]byte, error) {
+// ErrorPageOf is like ErrorPage, but accepts any script, such as a draft.
+func (a *Access) ErrorPageOf(ctx context.Context, script Script, caller id.Caller, values []model.Field) ([]byte, error) {
 	d, err := a.Declared(ctx, script)
 	if err != nil || d.ErrorPage == "" || !d.Access.Some() && !caller.Has(id.RoleOperator) {
 		return nil, err
 	}
-	return luahost.FillErrorPage(d.ErrorPage, values, script.Limits)
+	return luahost.FillErrorPage(d.ErrorPage, values, d.limits)
 }
 
 // CallerError logs a call's error and returns the part of the error that the caller may see. Only operators see script errors
@@ -110,7 +120,7 @@ func (a *Access) CallerError(err error, c model.Call) error {
 	if model.QuotesPath(&e) {
 		err = errors.New(e.CodeOf())
 	}
-	a.log.Log(context.Background(), level, "call failed",
+	a.Log.Log(context.Background(), level, "call failed",
 		"object", c.Object, "method", c.Method, "request_id", c.RequestID, "code", e.CodeOf(), "error", err)
 	if !c.Caller.Has(id.RoleOperator) || e.Kind == errs.Refused {
 		e.Line, e.Traceback = 0, ""
@@ -123,16 +133,16 @@ func (a *Access) CallerError(err error, c model.Call) error {
 
 // CheckHandler returns an error unless the object has a handler for the method and route. The API calls it before accepting uploads.
 func (a *Access) CheckHandler(ctx context.Context, object id.Object, method, route string) error {
-	s, err := a.index.Find(object)
+	s, err := a.Find(object)
 	if err == nil {
-		err = s.OutOfService()
+		err = s.OutOfService
 	}
 	if err != nil {
 		return err
 	}
 	d, err := a.Declared(ctx, s.Script)
 	if err == nil && d.Routes == nil { // the script did not load
-		waited := a.kernel.Occupy(ctx, func(pass func()) {
+		waited := a.Kernel.Occupy(ctx, func(pass func()) {
 			var vm *luahost.VM
 			if vm, err = s.Script.Load(pass); err == nil {
 				vm.Close()
@@ -160,4 +170,21 @@ func checkMethod(d *Declared, method, route string) error {
 	}
 	return &errs.Error{Kind: errs.MethodNotAllowed, Allow: slices.Clone(methods),
 		Message: "The object does not support " + method + ". Allowed methods: " + strings.Join(methods, ", ") + "."}
+}
+
+// Mounts returns the `object.mounts` of an object's script, and reports whether `object.before` guards them. The caller must not modify
+// the map.
+func (a *Access) Mounts(ctx context.Context, object id.Object) (mounts map[string]id.Object, guarded bool, err error) {
+	s, err := a.Find(object)
+	if err != nil || !s.MayMount {
+		return nil, false, nil //nolint:nilerr // a missing object has no mounts
+	}
+	d, err := a.Declared(ctx, s.Script)
+	if err != nil {
+		return nil, false, err
+	}
+	if d.Late {
+		return nil, false, errs.New(errs.Busy, "", "The station is busy. Try again.")
+	}
+	return d.Mounts, d.Before, nil
 }
