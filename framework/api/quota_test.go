@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -105,7 +105,7 @@ func TestTransfersPerClient(t *testing.T) {
 // operator must not be affected.
 func TestSlotsPerToken(t *testing.T) {
 	for path, attempts := range map[string]int{
-		"/api/backup/a":            sources.MaxExports,
+		"/api/backup/a":            archives.MaxExports,
 		"/api/objects/a/state/csv": maxExports,
 		"/api/changes":             maxStreams,
 	} {

@@ -191,7 +191,7 @@ func TestStage(t *testing.T) {
 func TestInterruptedRestoreOfVersion010(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter)
 	s.do("POST", "/objects/a", "").wantStatus(t, 200)
-	r, err := s.parts.Sources.Archives.Export(t.Context(), s.store, "a")
+	r, err := s.parts.Backups.Archives.Export(t.Context(), "a")
 	must(t, err)
 	export, err := io.ReadAll(r)
 	must(t, errors.Join(err, r.Close()))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
@@ -37,7 +38,9 @@ func (r *cutRig) start(station id.Station) *Manager {
 		r.endpoints[to].Serve(w, request, station)
 		return nil
 	})
-	return New(Options{Station: station, Log: slog.New(slog.DiscardHandler), Cluster: r, RPC: r.endpoints[station]})
+	return New(Options{
+		Station: station, Log: slog.New(slog.DiscardHandler), Sources: &sources.Manager{}, Cluster: r, RPC: r.endpoints[station],
+	})
 }
 
 func withCutRig(t *testing.T, name string, test func(r *cutRig)) {

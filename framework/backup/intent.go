@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/health"
@@ -32,17 +32,17 @@ const (
 
 // intent holds the information needed to import one staged object.
 type intent struct {
-	sources.Restoration
+	archives.Restoration
 	Export span
 	Room   int64     // disk space that the import needs, in bytes
 	Time   time.Time // when the replacement started
 }
 
 // importStaged imports one object from the stage. release is as for openStaged.
-func (m *Manager) importStaged(ctx context.Context, in intent, release func(context.Context, span) error) (sources.Imported, error) {
+func (m *Manager) importStaged(ctx context.Context, in intent, release func(context.Context, span) error) (archives.Imported, error) {
 	export := m.openStaged(ctx, in.Export, release)
 	defer export.Close() //nolint:errcheck // read-only
-	return m.Sources.Archives.Restore(ctx, m.Store, in.Restoration, bufio.NewReaderSize(export, int(min(in.Export.Size, bufferSize))))
+	return m.Archives.Restore(ctx, in.Restoration, bufio.NewReaderSize(export, int(min(in.Export.Size, bufferSize))))
 }
 
 // setIntent records the object that is about to be replaced. A nil intent clears the record.
@@ -143,7 +143,7 @@ const finishAdvice = `run "station restore" again to restore the remaining objec
 
 // finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
 func (m *Manager) finishReplacing(ctx context.Context, in intent) error {
-	exists, err := m.Sources.Archives.Exists(ctx, in.Object)
+	exists, err := m.Sources.Inventory.Exists(ctx, in.Object)
 	if err == nil && !exists {
 		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
 	}

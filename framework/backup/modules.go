@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -26,7 +26,7 @@ func (r *restore) restoreModules(ctx context.Context) error {
 		item.Removed = item.Removed || selective && !running[item.ID] // only older versions need it, so it gets no file
 		modules[item.ID], saved[item.ID] = item, true
 	}
-	r.numbers = sources.ModuleNumbers{}
+	r.numbers = archives.ModuleNumbers{}
 	for _, module := range slices.Sorted(maps.Keys(modules)) {
 		if selective && !needed[module] {
 			continue
@@ -62,7 +62,7 @@ func (r *restore) moduleVersions(ctx context.Context, module id.Object, saved bo
 	if saved {
 		export := r.openStaged(ctx, r.exports[section{modulesFolder, module}].span, nil)
 		defer export.Close() //nolint:errcheck // read-only
-		versions, err = sources.ReadVersions(export)
+		versions, err = archives.ReadVersions(export)
 	}
 	for u, m := range r.pinned {
 		if u.Module == module && !slices.ContainsFunc(versions, func(v storage.Version) bool { return v.Number == u.Version }) {
@@ -82,7 +82,7 @@ func (r *restore) restoreModule(ctx context.Context, item Item, versions []stora
 	differs := !item.Removed && here.Hash != versions[len(versions)-1].Hash
 	keep := slices.ContainsFunc(r.Sources.Users(item.ID), func(user id.Object) bool { return !r.targets[user] })
 	keep = keep || missing == nil && r.As != "" && r.As != r.Only
-	r.numbers[item.ID], err = r.Sources.Archives.RestoreModule(ctx, item.Path, versions, differs && !keep)
+	r.numbers[item.ID], err = r.Sources.Imports.RestoreModule(ctx, item.Path, versions, differs && !keep)
 	if err == nil && differs {
 		r.done.Modules = append(r.done.Modules, RestoredModule{Path: item.Path, Kept: keep})
 	}

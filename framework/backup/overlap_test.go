@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
@@ -27,14 +28,14 @@ func TestRestoreOnAnotherStation(t *testing.T) {
 		"the station restarts":     {[]uint64{2, 0}, false},
 	} {
 		there := rpc.New("peer", nil)
-		peer := New(Options{Station: "peer", Staging: &reserved.Table{}, RPC: there})
+		peer := New(Options{Station: "peer", Sources: &sources.Manager{}, Staging: &reserved.Table{}, RPC: there})
 		here := rpc.New("here", func(w http.ResponseWriter, r *http.Request, _ id.Station) error {
 			peer.changes.Store(c.counters[0])
 			c.counters = c.counters[1:]
 			there.Serve(w, r, "here")
 			return nil
 		})
-		m := New(Options{Station: "here", Staging: &reserved.Table{}, Cluster: onePeer{}, RPC: here})
+		m := New(Options{Station: "here", Sources: &sources.Manager{}, Staging: &reserved.Table{}, Cluster: onePeer{}, RPC: here})
 		before, err := m.awaitRestores(t.Context())
 		if err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
@@ -16,7 +17,7 @@ import (
 // staged describes one export that has been copied from the backup to the stage.
 type staged struct {
 	span
-	sources.Inspection // zero for a module
+	archives.Inspection // zero for a module
 }
 
 // prepare checks the backup, stages the exports that the restore needs, and sets r.plan.
@@ -76,11 +77,11 @@ func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
 		case r.stage.err != nil:
 			return r.stage.err
 		case s.folder == modulesFolder:
-			err = sources.VerifyArchive(io.TeeReader(export, r.stage))
+			err = archives.Verify(io.TeeReader(export, r.stage))
 		case r.Only.Has(s.id):
 			e.Inspection, err = r.inspect(ctx, s.id, boot.Number, io.TeeReader(export, r.stage))
 		default:
-			return sources.VerifyArchive(export)
+			return archives.Verify(export)
 		}
 		for _, m := range e.Modules {
 			r.pinned[m.Use] = m // one copy of each text
@@ -101,8 +102,8 @@ func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
 }
 
 // inspect inspects an export. To save memory, it keeps the script only if the station has instances of it.
-func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, export io.Reader) (sources.Inspection, error) {
-	found, err := r.Sources.Archives.Inspect(object, boot, export)
+func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, export io.Reader) (archives.Inspection, error) {
+	found, err := r.Archives.Inspect(object, boot, export)
 	if err != nil || found.Script == nil {
 		return found, err
 	}
@@ -190,7 +191,7 @@ func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject
 		return nil, err
 	}
 	for _, object := range r.backup.Absent {
-		exists, err := r.Sources.Archives.Exists(ctx, object)
+		exists, err := r.Sources.Inventory.Exists(ctx, object)
 		if err != nil {
 			return nil, err
 		}
@@ -230,7 +231,7 @@ func (r *restore) dependents(ctx context.Context, object id.Object) (names []id.
 		}
 		return r.Sources.Instances.Mounted(ctx, object, record.Mounts...)
 	}
-	for info, err := range r.Sources.Archives.Stored(ctx, instance.Prefix(object)) {
+	for info, err := range r.Sources.Inventory.Stored(ctx, instance.Prefix(object)) {
 		if err != nil {
 			return nil, err
 		}
@@ -244,7 +245,7 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 	if p.Deleted && r.Only == instance.Selector(item.ID) && !r.backup.Replaced {
 		return p, errs.New(errs.NotFound, "", "The instance %q had been deleted before this backup. Restore an older backup.", item.ID)
 	}
-	p.Replaced, err = r.Sources.Archives.Exists(ctx, p.ID)
+	p.Replaced, err = r.Sources.Inventory.Exists(ctx, p.ID)
 	if err != nil {
 		return p, err
 	}
@@ -268,7 +269,7 @@ func (r *restore) checkScript(ctx context.Context, p *RestoredObject) error {
 	if r.Only == "" || p.Replaced || r.targets[script] || r.Sources.CheckInService(p.ID) == nil {
 		return nil
 	}
-	exists, err := r.Sources.Archives.Exists(ctx, script)
+	exists, err := r.Sources.Inventory.Exists(ctx, script)
 	if err != nil || exists && r.Sources.CheckInService(script) != nil {
 		return err
 	}
@@ -281,7 +282,7 @@ func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.O
 	if script == nil || item.Removed {
 		return nil, nil
 	}
-	for name, err := range r.Sources.Archives.Instances(ctx, instance.Prefix(target)) {
+	for name, err := range r.Sources.Inventory.Instances(ctx, instance.Prefix(target)) {
 		if err != nil {
 			return nil, err
 		}
@@ -319,7 +320,7 @@ func (r *restore) warnOfMessages(ctx context.Context) {
 	for i, p := range r.plan.Objects {
 		uses := i < len(r.items) && r.exportOf(r.items[i].ID).Messages
 		if !uses && (p.Replaced || p.ID.IsInstance()) {
-			uses, _ = r.Sources.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
+			uses, _ = r.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
 		}
 		if uses {
 			r.plan.Warnings = append(r.plan.Warnings, "This restore includes objects that use messages, such as "+string(p.ID)+

@@ -102,7 +102,7 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 
 // writeReplaced writes the objects that exist to c, and lists the others as absent. It adds the modules that the restore may change.
 func (r *restore) writeReplaced(ctx context.Context, c *creation) error {
-	inventory, err := r.Sources.Archives.Inventory(ctx)
+	inventory, err := r.Sources.Inventory.All(ctx)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -13,7 +14,7 @@ import (
 
 // TestRestoreLosesItsHome checks that the operator learns of a partial restore, because no other station resumes it.
 func TestRestoreLosesItsHome(t *testing.T) {
-	m := New(Options{Staging: &reserved.Table{}})
+	m := New(Options{Sources: &sources.Manager{}, Staging: &reserved.Table{}})
 	m.restoreAtHome = func(context.Context, id.Object, RestoreOptions, io.Reader, func(restoreEvent)) error {
 		return errs.New(errs.Unknown, "", "Lost the connection.")
 	}

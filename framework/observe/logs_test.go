@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -180,15 +180,15 @@ func TestAllLogsChange(t *testing.T) {
 	newest("b 2", "a 1")
 	b.must(b.logMessage("a", "3"))
 	newest("a 3", "b 2", "a 1")
-	a, err := b.Sources.Archives.Export(t.Context(), b.Backups.Store, "a")
+	a, err := b.Backups.Archives.Export(t.Context(), "a")
 	b.must(err)
 	archive, err := io.ReadAll(a)
 	b.must(errors.Join(err, a.Close()))
 	b.must(b.logMessage("b", "4"))
 	b.must(b.delete("a"))
 	newest("b 4", "b 2")
-	how := sources.Restoration{Object: "d", Path: "d.lua", Head: 1}
-	_, err = b.Sources.Archives.Restore(t.Context(), b.Backups.Store, how, bytes.NewReader(archive))
+	how := archives.Restoration{Object: "d", Path: "d.lua", Head: 1}
+	_, err = b.Backups.Archives.Restore(t.Context(), how, bytes.NewReader(archive))
 	b.must(err)
 	b.must(b.logMessage("c", "5"))
 	newest("c 5", "b 4", "d 3", "b 2", "d 1")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/deploy"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/luahost"
@@ -101,7 +102,7 @@ func (a *attempt) callee() id.Object {
 }
 
 func (a *attempt) exportTo(w *bytes.Buffer) {
-	r, err := a.Sources.Archives.Export(a.t.Context(), a.Backups.Store, "a")
+	r, err := a.Backups.Archives.Export(a.t.Context(), "a")
 	must(a.t, err)
 	_, err = w.ReadFrom(r)
 	must(a.t, cmp.Or(err, r.Close()))
@@ -215,11 +216,11 @@ func TestRestoreOnlyWarns(t *testing.T) {
 	must(t, a.publish("a", a.next, true))
 	a.exportTo(&after)
 	for export, warns := range map[*bytes.Buffer]bool{&a.export: false, &before: false, &after: true} {
-		how := sources.Restoration{Object: "a", Path: "a.lua", Replace: true}
-		restored, err := a.Sources.Archives.Restore(t.Context(), a.Backups.Store, how, bytes.NewReader(export.Bytes()))
+		how := archives.Restoration{Object: "a", Path: "a.lua", Replace: true}
+		restored, err := a.Backups.Archives.Restore(t.Context(), how, bytes.NewReader(export.Bytes()))
 		must(t, err)
 		to := newStation(t)
-		imported, err := to.Sources.Archives.Restore(t.Context(), to.Backups.Store, how, export)
+		imported, err := to.Backups.Archives.Restore(t.Context(), how, export)
 		must(t, err)
 		want(t, "notes on an empty station", imported.Notes, restored.Notes)
 		want(t, "warns", strings.Contains(fmt.Sprint(restored.Notes), "The migration m of a is not reversed"), warns)

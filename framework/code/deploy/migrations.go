@@ -58,7 +58,7 @@ func (m *Manager) tryOnInstances(ctx context.Context, p *Plan, s *sources.Step) 
 		s.Migrations[i].Finished = true
 	}
 	tried, began := 0, time.Now()
-	for name, err := range m.Sources.Archives.Instances(ctx, instance.Prefix(s.Object)) {
+	for name, err := range m.Sources.Inventory.Instances(ctx, instance.Prefix(s.Object)) {
 		if err != nil {
 			return err
 		}

@@ -1,20 +1,13 @@
 package sources_test
 
 import (
-	"bytes"
-	"cmp"
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"sync/atomic"
 	"testing"
 
-	"github.com/dbbasic/station/framework/code/sources"
-	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -29,62 +22,6 @@ func failAfter(n int64, err error) *hook {
 		}
 		return nil
 	}))
-}
-
-// crashingImporter stores an import, and then keeps the station from doing anything else.
-type crashingImporter struct {
-	workspacetest.FaultyStore
-	station *fixture
-}
-
-func (i crashingImporter) Import(ctx context.Context, object id.Object, r io.Reader) (storage.ObjectInfo, error) {
-	info, err := i.FaultyStore.Import(ctx, object, r)
-	i.station.Before.Store(failAfter(0, errCrashed))
-	return info, cmp.Or[error](err, errCrashed)
-}
-
-// TestCrashAfterAnImport checks that an import that reached storage is served after a restart, under its new ID and with its modules.
-func TestCrashAfterAnImport(t *testing.T) {
-	from := newServer(t, "lib/m.lua", exports("old"), "sub/a.lua", callsAny)
-	from.Must(from.Put("lib_m", exports("new")))
-	b := newServer(t)
-	whole := from.Export("sub_a")
-	how := b.PrepareRestore("copy", whole)
-	if _, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(whole)); err == nil {
-		t.Fatal("the import finished")
-	}
-	b.Crash()
-	b.Before.Store(nil)
-	b.Boot()
-	b.WantServed("copy", "new")
-	if got := b.PathOf("copy"); got != "copy.lua" {
-		t.Errorf("path = %q, want copy.lua", got)
-	}
-}
-
-// TestCrashAfterRestoringARemovedObject checks that the object stays out of service, whether or not it replaces another one.
-func TestCrashAfterRestoringARemovedObject(t *testing.T) {
-	from := newServer(t, "a.lua", counting)
-	post(from, "a")
-	for _, files := range [][]string{nil, {"a.lua", returns("replaced")}} {
-		for _, s := range [][]*fixture{{newServer(t, files...)}, serverCluster(t, clustertest.NewMemory(), 2, files...)} {
-			b := s[0]
-			if files != nil {
-				expectAll(s, "a", "replaced")
-			}
-			how := sources.Restoration{Object: "a", Path: "a.lua", Head: 1, Removed: true, Replace: true}
-			_, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(from.Export("a")))
-			if err == nil {
-				t.Fatal("the restore finished")
-			}
-			b.Crash()
-			b.Before.Store(nil)
-			b.Boot()
-			b.WantServed("a", "not_found")
-			b.Must(b.Put("a", counting))
-			b.WantServed("a", "1")
-		}
-	}
 }
 
 // TestCrashWhileRestoringAModule crashes before each commit in turn. The module and its users must keep their current text.
@@ -102,7 +39,7 @@ func TestCrashWhileRestoringAModule(t *testing.T) {
 			b := s[0]
 			expectAll(s, "a", "current")
 			b.Before.Store(failAfter(commits, errCrashed))
-			_, err := b.Archives.RestoreModule(t.Context(), "lib/m.lua", backup, false)
+			_, err := b.Imports.RestoreModule(t.Context(), "lib/m.lua", backup, false)
 			if err != nil && !errors.Is(err, errCrashed) {
 				t.Fatal(err)
 			}

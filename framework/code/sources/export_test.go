@@ -11,11 +11,6 @@ import (
 func init() { startRetryTime = 100 * time.Millisecond }
 
 // Most tests are in package sources_test, because their fixture imports this package.
-const (
-	MaxBootAhead = maxBootAhead
-	MaxNumber    = maxNumber
-)
-
 var ErrBehind = errBehind
 
 func (o *Manager) NewScript(path string, text []byte) *Script { return o.script(path, text) }

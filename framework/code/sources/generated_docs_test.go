@@ -1,9 +1,11 @@
-package sources
+package sources_test
 
 import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/framework/backup/archives"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/sources/scripttest"
 )
 
@@ -12,11 +14,11 @@ func TestGeneratedDocs(t *testing.T) {
 	docstest.Limits(t, "operations", []docstest.Limit{
 		{
 			"Time for all tests of a script, including waiting",
-			docstest.Duration(TestTime) + ", or `limits.call_time` if that is longer", "The remaining tests fail with `not_run`",
+			docstest.Duration(sources.TestTime) + ", or `limits.call_time` if that is longer", "The remaining tests fail with `not_run`",
 		},
-		{"Scripts whose tests run concurrently", docstest.Count(TestRuns), "Further requests wait"},
+		{"Scripts whose tests run concurrently", docstest.Count(sources.TestRuns), "Further requests wait"},
 		{"Data that one test and its calls write, upload and log", docstest.Size(scripttest.MaxWritten), "The test fails"},
 		{"Concurrent dry runs", "Half the number of CPUs", "Further requests wait"}, // maxDryRuns depends on the machine
-		{"Concurrent exports", docstest.Count(MaxExports), "`busy` (429)"},
+		{"Concurrent exports", docstest.Count(archives.MaxExports), "`busy` (429)"},
 	})
 }

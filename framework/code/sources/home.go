@@ -2,7 +2,6 @@ package sources
 
 import (
 	"context"
-	"io"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/timeutil"
@@ -96,26 +95,14 @@ func (o *Manager) awaitSources(ctx context.Context) {
 	}
 }
 
-// importRouted imports an object whose home is this station.
-func (a *Archives) importRouted(ctx context.Context, object id.Object, how Restoration, r io.Reader, emit func(Imported)) error {
-	if !object.IsInstance() {
-		if err := a.registerOrphan(ctx, object); err != nil {
-			return err
-		}
-	}
-	done, err := a.importHere(ctx, a.m.Importer, how, r)
-	emit(done)
-	return err
-}
-
-// registerOrphan registers an object whose previous home died right after importing it.
-func (a *Archives) registerOrphan(ctx context.Context, object id.Object) error {
-	if err := a.syncRegistry(ctx); err != nil {
+// RegisterOrphan registers an object whose previous home died right after importing it.
+func (in *Imports) RegisterOrphan(ctx context.Context, object id.Object) error {
+	if err := in.Sync(ctx); err != nil {
 		return err
 	}
-	info, err := a.m.Kernel.Info(ctx, object)
-	if err != nil || info.Hash == "" || info.Head <= a.m.registered(object).Version.Number {
+	info, err := in.m.Kernel.Info(ctx, object)
+	if err != nil || info.Hash == "" || info.Head <= in.m.registered(object).Version.Number {
 		return err
 	}
-	return a.m.register(ctx, object)
+	return in.m.register(ctx, object)
 }

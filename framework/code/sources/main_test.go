@@ -17,17 +17,16 @@ type (
 
 // Short names for the helpers that most tests use.
 var (
-	broken           = workspacetest.Broken
-	calls            = workspacetest.Calls
-	callsAny         = workspacetest.CallsAny
-	changeSet        = workspacetest.ChangeSet
-	expectAll        = workspacetest.ExpectAll
-	exports          = workspacetest.Exports
-	newServer        = workspacetest.NewServer
-	newWorkspace     = workspacetest.New
-	returns          = workspacetest.Returns
-	serverCluster    = workspacetest.NewServerCluster
-	shows            = workspacetest.Shows
-	withHost         = workspacetest.WithHost
-	workspaceCluster = workspacetest.NewCluster
+	broken        = workspacetest.Broken
+	calls         = workspacetest.Calls
+	callsAny      = workspacetest.CallsAny
+	changeSet     = workspacetest.ChangeSet
+	expectAll     = workspacetest.ExpectAll
+	exports       = workspacetest.Exports
+	newServer     = workspacetest.NewServer
+	newWorkspace  = workspacetest.New
+	returns       = workspacetest.Returns
+	serverCluster = workspacetest.NewServerCluster
+	shows         = workspacetest.Shows
+	withHost      = workspacetest.WithHost
 )

@@ -63,9 +63,8 @@ type Options struct {
 	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
 	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
 
-	Homes    *rpc.Endpoint
-	Importer Importer // receives the imports that Homes routes
-	Shared   bool     // the storage is shared, so Catalog and History are ignored
+	Homes  *rpc.Endpoint
+	Shared bool // the storage is shared, so Catalog and History are ignored
 
 	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
@@ -85,12 +84,13 @@ type Manager struct {
 	Options
 	*Index
 
-	Access   *sites.Access
-	Archives *Archives
-	Errors   *Errors
-	Reader   *Reader
-	Runner   *Runner
-	Sites    *sites.Hosts
+	Access    *sites.Access
+	Errors    *Errors
+	Imports   *Imports
+	Inventory *Inventory
+	Reader    *Reader
+	Runner    *Runner
+	Sites     *sites.Hosts
 
 	// These fields do not change after Start.
 	catalog     catalog
@@ -135,8 +135,8 @@ func New(o Options) *Manager {
 	m.Errors = newErrors(m)
 	m.workspace = noWorkspace{m.Errors}
 	m.Access = &sites.Access{Find: m.findSite, Kernel: o.Kernel, Log: o.Log}
-	m.Archives = &Archives{m: m, exports: make(chan struct{}, MaxExports)}
-	m.Archives.routedImport = rpc.RegisterStream(o.Homes, "/sources/import", m.Archives.importRouted)
+	m.Imports = &Imports{m}
+	m.Inventory = &Inventory{m}
 	m.Reader = &Reader{index: m.Index, access: m.Access, errors: m.Errors, store: o.Store}
 	m.Runner = &Runner{m: m, testRuns: make(chan struct{}, TestRuns), dryRuns: make(chan struct{}, maxDryRuns())}
 	m.Sites = sites.NewHosts(m.Access, o.Store, o.Domain)
@@ -162,6 +162,9 @@ func usualLocation(object id.Object) location {
 	}
 	return location{object: object, path: string(object) + ".lua"}
 }
+
+// UsualPath returns the script path of an object or module that is not in a subfolder.
+func UsualPath(object id.Object) string { return usualLocation(object).path }
 
 // served returns the list entry for a version of the script.
 func (at location) served(version uint64, hash string, text []byte) Served {

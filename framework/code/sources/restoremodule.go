@@ -3,8 +3,14 @@ package sources
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -102,4 +108,93 @@ func (c *moduleChange) next(ctx context.Context, v storage.Version, path string)
 		c.head = done.Version.Number
 	}
 	return done.Source, err
+}
+
+// RestoreModule adds a module's versions from a backup to this station, skipping any whose text is already stored. It returns the number
+// that each version has on this station. If serve is set, the last version becomes the module's current text; otherwise, the current text
+// is left unchanged. Objects keep running their current module code, even after an error or a crash: they are held if the text changes.
+func (in *Imports) RestoreModule(ctx context.Context, path string, versions []storage.Version, serve bool) (map[uint64]uint64, error) {
+	if err := in.Sync(ctx); err != nil {
+		return nil, err
+	}
+	at := locationOf("", path)
+	at.object = luahost.ModuleID(at.module)
+	numbers, head, err := in.restoreModule(ctx, at, versions, serve)
+	for began := time.Now(); mustWait(err) && time.Since(began) < aloneTime && timeutil.Sleep(ctx, followPause); {
+		numbers, head, err = in.restoreModule(ctx, at, versions, serve)
+	}
+	if err == nil && head > 0 {
+		in.m.await(ctx, at.object, head)
+	}
+	return numbers, err
+}
+
+// restoreModule implements RestoreModule. head is the version that is now in service, or 0 if there is none.
+func (in *Imports) restoreModule(
+	ctx context.Context, at location, versions []storage.Version, serve bool,
+) (numbers map[uint64]uint64, head uint64, err error) {
+	defer in.m.lock(at)()
+	was, _ := in.m.Lookup(at.object)
+	switch {
+	case in.m.frozen.Load() != nil:
+		return nil, 0, errFrozen
+	case was.Version > 0 && in.m.Behind(at.object):
+		return nil, 0, errBehind
+	case was.Path != "":
+		at = locationOf(at.object, was.Path)
+	}
+	info, err := in.m.newest(ctx, at.object)
+	if err != nil {
+		return nil, 0, err
+	}
+	numbers, missing, err := in.matchVersions(ctx, at.object, versions)
+	if err != nil {
+		return nil, 0, err
+	}
+	c := &moduleChange{o: in.m, at: at, was: was, head: info.Head, missing: missing}
+	last := versions[len(versions)-1]
+	switch n := len(missing); {
+	case serve && n > 0 && missing[n-1].Number == last.Number:
+		c.missing, c.current = missing[:n-1], &last
+	case serve && (was.Version == 0 || was.Hash != last.Hash):
+		c.current = &storage.Version{Author: "station", Message: "Restored from a backup", Hash: last.Hash, Text: last.Text}
+	case n > 0 && was.Version > 0:
+		c.current = &storage.Version{Author: "station", Message: "Kept during a restore", Hash: was.Hash, Text: was.Text}
+	}
+	if err := c.apply(ctx, numbers); err != nil {
+		return nil, 0, err
+	}
+	now, _ := in.m.Lookup(at.object)
+	if now.Version > 0 && now.Hash == last.Hash {
+		numbers[last.Number] = now.Version
+	}
+	return numbers, now.Version, nil
+}
+
+// matchVersions returns the local numbers of the versions whose text a module already has, and the remaining versions.
+func (in *Imports) matchVersions(
+	ctx context.Context, module id.Object, versions []storage.Version,
+) (numbers map[uint64]uint64, missing []storage.Version, err error) {
+	hashes, byHash := map[uint64]string{}, map[string]uint64{}
+	err = model.EachVersion(ctx, in.m.Store, module, func(v *storage.Version) bool {
+		if _, err := in.m.Store.Version(ctx, module, v.Number); !errs.Is(err, errs.Corrupt) { // a lost text is restored as a new version
+			hashes[v.Number], byHash[v.Hash] = v.Hash, v.Number
+		}
+		return false
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	numbers = map[uint64]uint64{}
+	for _, v := range versions {
+		switch {
+		case hashes[v.Number] == v.Hash:
+			numbers[v.Number] = v.Number
+		case byHash[v.Hash] > 0:
+			numbers[v.Number] = byHash[v.Hash]
+		default:
+			missing = append(missing, v)
+		}
+	}
+	return numbers, missing, nil
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
 	"github.com/dbbasic/station/framework/luahost"
@@ -63,8 +64,8 @@ func TestNameIsTaken(t *testing.T) {
 	if e == nil || e.Kind != errs.Source || e.Line != 2 || !strings.Contains(e.Message, want) {
 		t.Errorf("save with a taken name: got %+v, want %q at line 2", e, want)
 	}
-	how := sources.Restoration{Object: "copy", Path: "copy.lua", Head: 1, WithoutHosts: true}
-	_, err := b.Archives.Restore(t.Context(), b.Storage, how, bytes.NewReader(b.Export("shop")))
+	how := archives.Restoration{Object: "copy", Path: "copy.lua", Head: 1, WithoutHosts: true}
+	_, err := b.Archives.Restore(t.Context(), how, bytes.NewReader(b.Export("shop")))
 	b.Must(err)
 	b.WantSite("shop.example.com", "shop")
 	p := sources.Publication{Object: "blog", Text: []byte(withHost("'blog.example.com'", "")), Message: "[no-hosts]"}

@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// storageRetryTime is how long to wait for storage to restart after a crash.
-const storageRetryTime = time.Minute
+// RetryTime is how long to wait for storage to restart after a crash.
+const RetryTime = time.Minute
 
 // retryPause is the delay before retrying a change that storage or the cluster did not accept.
 const retryPause = time.Second
@@ -26,7 +26,7 @@ var startRetryTime = 5 * time.Second
 // Retry calls f again while it fails with a transient storage error, so that the supervisor has time to restart
 // storage. f must be idempotent.
 func Retry(ctx context.Context, f func() error) error {
-	return retryUntil(ctx, time.Now().Add(storageRetryTime), f)
+	return retryUntil(ctx, time.Now().Add(RetryTime), f)
 }
 
 func retryUntil(ctx context.Context, until time.Time, f func() error) error {

@@ -39,10 +39,3 @@ type RolledBack struct {
 	Published
 	Older []string // paths of the modules for which the object now uses an older version
 }
-
-// Imported is the result of Archives.Restore.
-type Imported struct {
-	Renumbered uint64 // the amount that was added to the version numbers
-	Paused     int    // number of jobs and schedules that are paused until an operator resumes them
-	Notes      []Note // see CheckRestored
-}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -169,7 +170,7 @@ func (b *Station) AwaitSite(name string, want id.Object) {
 // Export returns an object's archive.
 func (b *Station) Export(object id.Object) []byte {
 	b.T.Helper()
-	r, err := b.Archives.Export(b.T.Context(), b.Storage, object)
+	r, err := b.Archives.Export(b.T.Context(), object)
 	b.Must(err)
 	archive, err := io.ReadAll(r)
 	b.Must(errors.Join(err, r.Close()))
@@ -177,22 +178,22 @@ func (b *Station) Export(object id.Object) []byte {
 }
 
 // ImportAs restores an archive and its modules under an ID that is not in use.
-func (b *Station) ImportAs(object id.Object, archive []byte) (sources.Imported, error) {
-	return b.Archives.Restore(b.T.Context(), b.Storage, b.PrepareRestore(object, archive), bytes.NewReader(archive))
+func (b *Station) ImportAs(object id.Object, archive []byte) (archives.Imported, error) {
+	return b.Archives.Restore(b.T.Context(), b.PrepareRestore(object, archive), bytes.NewReader(archive))
 }
 
 // PrepareRestore does what package backup does before it restores an object: it inspects the archive and restores the modules.
-func (b *Station) PrepareRestore(object id.Object, archive []byte) sources.Restoration {
+func (b *Station) PrepareRestore(object id.Object, archive []byte) archives.Restoration {
 	b.T.Helper()
 	boot, err := b.Storage.Boot(b.T.Context())
 	b.Must(err)
 	found, err := b.Archives.Inspect(object, boot.Number, bytes.NewReader(archive))
 	b.Must(err)
-	how := sources.Restoration{Object: object, Path: string(object) + ".lua", Head: found.Head, Modules: sources.ModuleNumbers{}}
+	how := archives.Restoration{Object: object, Path: string(object) + ".lua", Head: found.Head, Modules: archives.ModuleNumbers{}}
 	for _, m := range found.Modules {
 		v := storage.Version{Number: m.Version, Author: "station", Hash: storage.Hash(m.Text), Text: m.Text}
 		_, missing := b.Lookup(m.Module)
-		how.Modules[m.Module], err = b.Archives.RestoreModule(b.T.Context(), m.Path, []storage.Version{v}, missing != nil)
+		how.Modules[m.Module], err = b.Imports.RestoreModule(b.T.Context(), m.Path, []storage.Version{v}, missing != nil)
 		b.Must(err)
 	}
 	return how

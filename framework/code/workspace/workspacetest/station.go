@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/workspace"
 	"github.com/dbbasic/station/framework/internal/reserved"
@@ -33,6 +34,7 @@ type Station struct {
 	T         *testing.T
 	Workspace *workspace.Workspace // nil on a server
 	Storage   FaultyStore
+	Archives  *archives.Manager
 
 	// Changes to these fields take effect at the next Boot.
 	ID           id.Station
@@ -116,6 +118,7 @@ func (b *Station) TryBoot() error {
 		Registry: r, Founder: r != nil && (*b.members.Load())[0] == b, History: b.fetchVersions,
 	})
 	b.Sites.RetryDelay = 100 * time.Millisecond
+	b.Archives = archives.New(b.Manager, store)
 	b.present.Store(b.Manager)
 	b.Storage, b.Workspace, b.Pause = store, nil, func() {}
 	b.Crash = sync.OnceFunc(func() {

@@ -1,4 +1,4 @@
-package sources
+package archives
 
 import (
 	"archive/tar"

@@ -1,4 +1,4 @@
-package sources
+package archives
 
 import (
 	"archive/tar"
@@ -13,74 +13,36 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/code/sources/scriptpath"
-	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// An object's archive starts with the modules that the object uses, stored as lib/NAME.lua. Storage is unaware of modules,
-// and exports and imports only the rest of the archive.
 
 // MaxExports limits concurrent exports. Each one can hold an object's state, version list or file list in memory.
 const MaxExports = 8
 
 const tarBlock = 512 // tar block size in bytes
 
-// Exporter is the storage that objects are exported from.
-type Exporter interface {
-	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
-}
-
-// Archives exports and restores objects, and lists them for backups.
-type Archives struct {
-	routedImport rpc.Stream[id.Object, Restoration, Imported] // see Restore
-
-	m       *Manager
-	exports chan struct{} // a semaphore
-}
-
-// checkStored returns errs.NotFound if an object has nothing to export. An object whose script was removed still has its data.
-func (a *Archives) checkStored(ctx context.Context, object id.Object) error {
-	if object.IsInstance() {
-		info, err := storage.FindObject(ctx, a.m.Store.Objects, object)
-		if err == nil && !instance.IsKept(info) {
-			err = noSuchObject(object)
-		}
-		return err
-	}
-	_, missing := a.m.Lookup(object)
-	if missing == nil {
-		return nil
-	}
-	info, err := a.m.Kernel.Info(ctx, object)
-	if err == nil && info.Hash == "" {
-		err = missing
-	}
-	return err
-}
-
 // Export returns a consistent archive of an object: the modules that the object uses, followed by its data in the format
 // defined by package archive. A read error means that the archive is incomplete. ctx does not need a deadline. The caller
 // must close the stream.
-func (a *Archives) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
-	if err := a.checkStored(ctx, object); err != nil {
+func (m *Manager) Export(ctx context.Context, object id.Object) (io.ReadCloser, error) {
+	if err := m.code.Inventory.CheckStored(ctx, object); err != nil {
 		return nil, err
 	}
 	select {
-	case a.exports <- struct{}{}:
+	case m.exports <- struct{}{}:
 	default:
 		e := errs.New(errs.Busy, "", "The station is already running %d exports. Try again later.", MaxExports)
 		e.RetryAfter = time.Second
 		return nil, e
 	}
-	release := sync.OnceFunc(func() { <-a.exports })
-	r, err := a.openArchive(ctx, from, object)
+	release := sync.OnceFunc(func() { <-m.exports })
+	r, err := m.openArchive(ctx, object)
 	if errs.Is(err, errs.NotFound) && !object.IsInstance() { // the object's script has not been stored yet
-		err = errs.Wrap(errs.Unavailable, "sources.Export", err,
+		err = errs.Wrap(errs.Unavailable, "archives.Export", err,
 			"The object %q has not been stored yet. See its metadata for the reason.", object)
 	}
 	if err != nil {
@@ -102,21 +64,21 @@ func (s *exportStream) Close() error {
 }
 
 // openArchive concatenates an object's modules and its stored archive, making sure that both belong to the same version.
-func (a *Archives) openArchive(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
+func (m *Manager) openArchive(ctx context.Context, object id.Object) (io.ReadCloser, error) {
 	if object.IsInstance() { // it has no versions, and so no modules
-		return from.Export(ctx, object)
+		return m.store.Export(ctx, object)
 	}
 	for {
-		uses, modules, err := a.exportModules(ctx, object)
+		uses, modules, err := m.exportModules(ctx, object)
 		if err != nil {
 			return nil, err
 		}
-		r, err := from.Export(ctx, object)
+		r, err := m.store.Export(ctx, object)
 		if err != nil {
 			return nil, err
 		}
-		now, err := headOf(ctx, a.m.Store, object)
-		if err == nil && slices.Equal(now.Uses, uses) {
+		now, err := m.code.Inventory.Uses(ctx, object)
+		if err == nil && slices.Equal(now, uses) {
 			return exported{io.MultiReader(bytes.NewReader(modules), r), r}, nil
 		}
 		if err = errors.Join(err, r.Close()); err != nil {
@@ -132,19 +94,8 @@ type exported struct {
 
 // exportModules returns the modules used by an object's newest version, and their encoding as the leading tar entries
 // of an archive. A module that storage has lost is omitted; the restoring station must then already have that module.
-func (a *Archives) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
-	newest, err := headOf(ctx, a.m.Store, object)
-	if err != nil || len(newest.Uses) == 0 {
-		return nil, nil, err
-	}
-	head, err := a.m.Store.Version(ctx, object, newest.Number)
-	if errs.Is(err, errs.Corrupt) { // the object's data can still be exported
-		return newest.Uses, nil, nil
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	_, versions, err := a.m.modulesOf(ctx, head.Text, head.Uses)
+func (m *Manager) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
+	uses, versions, err := m.code.Inventory.Modules(ctx, object)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -166,13 +117,15 @@ func (a *Archives) exportModules(ctx context.Context, object id.Object) ([]stora
 		}
 	}
 	err = w.Flush()
-	return head.Uses, b.Bytes(), err
+	return uses, b.Bytes(), err
 }
 
 // archivedModule is a module read from an archive.
 type archivedModule struct {
-	location
-	text []byte
+	object id.Object
+	module string // the name that scripts require
+	path   string
+	text   []byte
 }
 
 // readModules reads the modules at the start of an archive and returns a reader for the remaining data.
@@ -202,7 +155,7 @@ func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err err
 
 func readModule(h *tar.Header, r io.Reader) (m archivedModule, err error) {
 	object, module, _ := scriptpath.Name(h.Name) // the IsModule check below rejects invalid names
-	m.location = location{object, module, h.Name}
+	m = archivedModule{object: object, module: module, path: h.Name}
 	switch {
 	case h.Typeflag != tar.TypeReg || !scriptpath.IsModule(h.Name):
 		return m, badArchive("The archive entry %q is not a valid module. A module must be a regular file named lib/NAME.lua.",

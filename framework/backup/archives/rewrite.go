@@ -1,4 +1,4 @@
-package sources
+package archives
 
 import (
 	"archive/tar"
@@ -51,8 +51,8 @@ type rewriter struct {
 }
 
 func newRewriter(e *validator) *rewriter {
-	now, _ := e.o.Kernel.Clock.Next()
-	stamp := hlc.Stamp{Time: now, Station: e.o.Kernel.Station}
+	now, _ := e.code.Kernel.Clock.Next()
+	stamp := hlc.Stamp{Time: now, Station: e.code.Kernel.Station}
 	w := &rewriter{edit: e.editVersion, after: e.after, notes: []storage.StateChange{history.ImportNote(stamp)}}
 	if !e.object.IsInstance() {
 		return w

@@ -1,4 +1,4 @@
-package sources
+package archives
 
 import (
 	"archive/tar"
@@ -37,7 +37,7 @@ func FuzzRewrite(f *testing.F) {
 		w.Files([]storage.File{{Name: "f", Time: at, Stamp: stamp, Deleted: true}}, nil),
 		w.Entry(&entry),
 		w.Close(),
-		VerifyArchive(bytes.NewReader(export.Bytes())))
+		Verify(bytes.NewReader(export.Bytes())))
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func FuzzRewrite(f *testing.F) {
 			}
 			return columns
 		})
-		if err := VerifyArchive(bytes.NewReader(edited)); err != nil {
+		if err := Verify(bytes.NewReader(edited)); err != nil {
 			if !errs.Is(err, errs.Invalid) && !errs.Is(err, errs.Corrupt) {
 				t.Errorf("got %v, want errs.Invalid or errs.Corrupt", err)
 			}
@@ -61,7 +61,7 @@ func FuzzRewrite(f *testing.F) {
 		var rewritten bytes.Buffer
 		w := rewriter{edit: func(*storage.Version) {}, after: archive.After{Incarnation: 2, Head: 9}, to: tar.NewWriter(&rewritten)}
 		w.notes = append(w.notes, history.ImportNote(hlc.Stamp{Time: 1, Station: "s1"}))
-		if err := errors.Join(w.copyParts(bytes.NewReader(edited)), VerifyArchive(&rewritten)); err != nil {
+		if err := errors.Join(w.copyParts(bytes.NewReader(edited)), Verify(&rewritten)); err != nil {
 			t.Error(err)
 		}
 	})

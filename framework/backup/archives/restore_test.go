@@ -1,4 +1,4 @@
-package sources_test
+package archives_test
 
 import (
 	"bytes"
@@ -13,9 +13,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/backup/archives"
+	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -147,8 +149,8 @@ func TestImportOfADeletedObject(t *testing.T) {
 			b.Restart()
 		}
 		was := b.Info("sub_a")
-		how := sources.Restoration{Object: "sub_a", Path: "sub/a.lua", Head: 2}
-		done, err := b.Archives.Restore(t.Context(), b.Storage, how, bytes.NewReader(whole))
+		how := archives.Restoration{Object: "sub_a", Path: "sub/a.lua", Head: 2}
+		done, err := b.Archives.Restore(t.Context(), how, bytes.NewReader(whole))
 		if err != nil || done.Renumbered != was.Head || b.Info("sub_a").Head != was.Head+2 {
 			t.Fatalf("round %d: import = %+v, %v; the deleted object had version %d", round, done, err, was.Head)
 		}
@@ -207,7 +209,7 @@ func TestImportOverExistingID(t *testing.T) {
 
 // importFrom restores an archive that has not been inspected.
 func importFrom(ctx context.Context, b *fixture, object id.Object, r io.Reader) error {
-	_, err := b.Archives.Restore(ctx, b.Storage, sources.Restoration{Object: object}, r)
+	_, err := b.Archives.Restore(ctx, archives.Restoration{Object: object}, r)
 	return err
 }
 
@@ -292,8 +294,8 @@ func TestImportRefused(t *testing.T) {
 			c.versions[1].Number = 2
 		}, "newest version"},
 		"boot too far ahead": {func(c *contents) {
-			c.entry.ID.Boot = 2 + sources.MaxBootAhead
-		}, fmt.Sprint("boot ", 2+sources.MaxBootAhead)},
+			c.entry.ID.Boot = 2 + archives.MaxBootAhead
+		}, fmt.Sprint("boot ", 2+archives.MaxBootAhead)},
 		"key too long":    {func(c *contents) { c.state[0].Key = strings.Repeat("k", storage.MaxKey+1) }, ""},
 		"invalid JSON":    {func(c *contents) { c.state[0].Value = []byte("{") }, "not valid JSON"},
 		"max key stamp":   {func(c *contents) { c.state[0].Stamp = last }, "year"},
@@ -344,7 +346,7 @@ func TestImportRefused(t *testing.T) {
 	if err := importFrom(ctx, b, "y", bytes.NewReader(whole)); err == nil {
 		t.Error("a canceled import succeeded")
 	}
-	_, err := b.Archives.Restore(t.Context(), failingLate{b.Storage}, b.PrepareRestore("y", whole), bytes.NewReader(whole))
+	_, err := archives.New(b.Manager, failingLate{b.Storage}).Restore(t.Context(), b.PrepareRestore("y", whole), bytes.NewReader(whole))
 	if errs.From(err).CodeOf() != "disk_full" {
 		t.Errorf("got %v, want disk_full", err)
 	}
@@ -361,15 +363,15 @@ func TestImportAtTheLimits(t *testing.T) {
 	b := newServer(t)
 	high := func(less uint64, boot uint64) []byte {
 		return buildArchive(t, func(c *contents) {
-			c.Incarnation, c.Sequence, c.Head = sources.MaxNumber-less, sources.MaxNumber-less, sources.MaxNumber-less
-			c.versions[0].Number = sources.MaxNumber - less
-			c.entry.ID.Boot, c.entry.ID.Sequence = boot, sources.MaxNumber-less
+			c.Incarnation, c.Sequence, c.Head = archives.MaxNumber-less, archives.MaxNumber-less, archives.MaxNumber-less
+			c.versions[0].Number = archives.MaxNumber - less
+			c.entry.ID.Boot, c.entry.ID.Sequence = boot, archives.MaxNumber-less
 		})
 	}
 	at, err := b.Storage.Boot(t.Context())
 	b.Must(err)
 	for object, archive := range map[id.Object][]byte{
-		"most": high(0, at.Number+sources.MaxBootAhead), "now": high(0, at.Number), "nearly": high(100, at.Number+sources.MaxBootAhead),
+		"most": high(0, at.Number+archives.MaxBootAhead), "now": high(0, at.Number), "nearly": high(100, at.Number+archives.MaxBootAhead),
 	} {
 		_, err := b.ImportAs(object, archive)
 		b.Must(err)
@@ -381,7 +383,7 @@ func TestImportAtTheLimits(t *testing.T) {
 		}
 		versions, err := b.Store.Versions(t.Context(), storage.VersionsQuery{Object: object, Limit: 10})
 		if err != nil || len(versions) != 4 || versions[0].Number != versions[3].Number+3 ||
-			versions[0].Number < sources.MaxNumber-97 || versions[0].Number >= 1<<53 {
+			versions[0].Number < archives.MaxNumber-97 || versions[0].Number >= 1<<53 {
 			t.Errorf("versions of %s = %+v, %v", object, versions, err)
 		}
 		whole := b.Export(object)
@@ -394,7 +396,7 @@ func TestImportAtTheLimits(t *testing.T) {
 		b.Must(b.Delete(t.Context(), object, ""))
 	}
 	now, err := b.Storage.Boot(t.Context())
-	if err != nil || now.Number < at.Number+sources.MaxBootAhead || now.Number > at.Number+sources.MaxBootAhead+20 {
+	if err != nil || now.Number < at.Number+archives.MaxBootAhead || now.Number > at.Number+archives.MaxBootAhead+20 {
 		t.Errorf("boot number = %d, %v; want it to continue from the archive's", now.Number, err)
 	}
 }
@@ -406,7 +408,7 @@ func TestKilledAfterTheImport(t *testing.T) {
 	post(b, "a")
 	whole := b.Export("a")
 	how := b.PrepareRestore("b", whole)
-	if _, err := b.Archives.Restore(t.Context(), crashingImporter{b.Storage, b}, how, bytes.NewReader(whole)); err == nil {
+	if _, err := archives.New(b.Manager, crashingImporter{b.Storage, b}).Restore(t.Context(), how, bytes.NewReader(whole)); err == nil {
 		t.Fatal("the import finished")
 	}
 	b.Crash()
@@ -448,3 +450,63 @@ func TestImportReserves(t *testing.T) {
 type failing struct{ err error }
 
 func (f failing) Read([]byte) (int, error) { return 0, f.err }
+
+// crashingImporter stores an import, and then keeps the station from doing anything else.
+type crashingImporter struct {
+	workspacetest.FaultyStore
+	station *fixture
+}
+
+func (i crashingImporter) Import(ctx context.Context, object id.Object, r io.Reader) (storage.ObjectInfo, error) {
+	info, err := i.FaultyStore.Import(ctx, object, r)
+	if err != nil {
+		return info, err
+	}
+	crashed := errs.New(errs.Invalid, "", "The station has crashed.")
+	i.station.Before.Store(new(hook(func([]storage.Commit) error { return crashed })))
+	return info, crashed
+}
+
+// TestCrashAfterAnImport checks that an import that reached storage is served after a restart, under its new ID and with its modules.
+func TestCrashAfterAnImport(t *testing.T) {
+	from := newServer(t, "lib/m.lua", exports("old"), "sub/a.lua", callsAny)
+	from.Must(from.Put("lib_m", exports("new")))
+	b := newServer(t)
+	whole := from.Export("sub_a")
+	how := b.PrepareRestore("copy", whole)
+	if _, err := archives.New(b.Manager, crashingImporter{b.Storage, b}).Restore(t.Context(), how, bytes.NewReader(whole)); err == nil {
+		t.Fatal("the import finished")
+	}
+	b.Crash()
+	b.Before.Store(nil)
+	b.Boot()
+	b.WantServed("copy", "new")
+	if got := b.PathOf("copy"); got != "copy.lua" {
+		t.Errorf("path = %q, want copy.lua", got)
+	}
+}
+
+// TestCrashAfterRestoringARemovedObject checks that the object stays out of service, whether or not it replaces another one.
+func TestCrashAfterRestoringARemovedObject(t *testing.T) {
+	from := newServer(t, "a.lua", counting)
+	post(from, "a")
+	for _, files := range [][]string{nil, {"a.lua", returns("replaced")}} {
+		for _, s := range [][]*fixture{{newServer(t, files...)}, serverCluster(t, clustertest.NewMemory(), 2, files...)} {
+			b := s[0]
+			if files != nil {
+				expectAll(s, "a", "replaced")
+			}
+			how := archives.Restoration{Object: "a", Path: "a.lua", Head: 1, Removed: true, Replace: true}
+			_, err := archives.New(b.Manager, crashingImporter{b.Storage, b}).Restore(t.Context(), how, bytes.NewReader(from.Export("a")))
+			if err == nil {
+				t.Fatal("the restore finished")
+			}
+			b.Crash()
+			b.Before.Store(nil)
+			b.Boot()
+			b.WantServed("a", "not_found")
+			b.Must(b.Put("a", counting))
+			b.WantServed("a", "1")
+		}
+	}
+}

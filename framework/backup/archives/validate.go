@@ -1,4 +1,4 @@
-package sources
+package archives
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/sources/scriptpath"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -31,14 +32,14 @@ const maxYear = 9999
 
 // validator is an archive.Sink that checks whether this station can import an archive. It discards the data.
 type validator struct {
-	o      *Manager
+	code   *sources.Manager
 	object id.Object
 	boot   uint64        // this station's current boot number
 	after  archive.After // where the imported object's history starts; zero if the ID was never used
 
-	restore Restoration      // zero while an archive is only inspected
-	newest  modules          // the station's modules
-	modules []archivedModule // modules in the archive
+	restore Restoration                       // zero while an archive is only inspected
+	hold    func([]storage.Use) []storage.Use // see sources.Imports.Holder
+	modules []archivedModule                  // modules in the archive
 
 	header archive.Header
 	first  uint64 // number of the first version
@@ -127,7 +128,7 @@ func (e *validator) editVersion(v *storage.Version) {
 		v.Path = e.restore.Path
 	}
 	if (isHead || v.Path != "") && !scriptpath.IsPathOf(v.Path, e.object) { // the object had another ID
-		v.Path = usualLocation(e.object).path
+		v.Path = sources.UsualPath(e.object)
 	}
 	if !isHead {
 		return
@@ -141,7 +142,7 @@ func (e *validator) editVersion(v *storage.Version) {
 		v.NoHosts = true
 		v.Message = strings.TrimSpace(v.Message + " [no-hosts]") // only informs the operator
 	}
-	v.Uses = e.newest.holding(v.Uses)
+	v.Uses = e.hold(v.Uses)
 }
 
 func (e *validator) File(f storage.File, content io.Reader) error {
@@ -156,7 +157,7 @@ func (e *validator) Entry(entry storage.Entry) error {
 	if err := numbers("a log entry", entry.ID.Boot, entry.ID.Sequence); err != nil {
 		return err
 	}
-	if limit := e.boot + maxBootAhead; entry.ID.Station == e.o.Kernel.Station && entry.ID.Boot > limit {
+	if limit := e.boot + maxBootAhead; entry.ID.Station == e.code.Kernel.Station && entry.ID.Boot > limit {
 		return badArchive(
 			"The archive refers to boot %d of this station, whose current boot number is %d. The highest number allowed is %d.",
 			entry.ID.Boot, e.boot, limit)

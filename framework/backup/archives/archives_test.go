@@ -1,4 +1,4 @@
-package sources_test
+package archives_test
 
 import (
 	"archive/tar"
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
@@ -81,9 +82,9 @@ func (h *racingExporter) Export(ctx context.Context, object id.Object) (io.ReadC
 // TestExportWhileVersionsAreSaved checks that the exported modules belong to the exported version.
 func TestExportWhileVersionsAreSaved(t *testing.T) {
 	b := newServer(t, "lib/m.lua", `return "with a module"`, "a.lua", returns("without"))
-	r, err := b.Archives.Export(t.Context(), &racingExporter{b.Storage, func() {
+	r, err := archives.New(b.Manager, &racingExporter{b.Storage, func() {
 		b.Must(b.Put("a", `function GET() return require "m" end`))
-	}}, "a")
+	}}).Export(t.Context(), "a")
 	b.Must(err)
 	whole, err := io.ReadAll(r)
 	b.Must(errors.Join(err, r.Close()))

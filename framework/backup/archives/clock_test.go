@@ -1,4 +1,4 @@
-package sources_test
+package archives_test
 
 import (
 	"bytes"

@@ -1,0 +1,7 @@
+package archives
+
+// Most tests are in package archives_test, because their fixture imports this package.
+const (
+	MaxBootAhead = maxBootAhead
+	MaxNumber    = maxNumber
+)
