@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -13,9 +12,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
@@ -148,18 +147,7 @@ func TestFileChanges(t *testing.T) {
 // reopen returns a new station on the same storage.
 func reopen(t *testing.T, s *station) *station {
 	t.Helper()
-	boot, err := s.disk.Boot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	n := &station{disk: s.disk, Dispatcher: kernel.New(kernel.Options{
-		Station: "s1", Store: s.disk, Clock: hlc.NewClock(time.Now, boot.High), Log: slog.New(slog.DiscardHandler), Limits: s.Limits,
-	})}
-	t.Cleanup(func() {
-		if err := n.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	n := &station{disk: s.disk, Dispatcher: kerneltest.Start(t, kernel.Options{Store: s.disk, Limits: s.Limits})}
 	n.put(t, "d", drive)
 	return n
 }

@@ -3,7 +3,6 @@ package kernel_test
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
@@ -20,7 +20,6 @@ import (
 	"github.com/dbbasic/station/framework/services/dataedit"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
@@ -121,23 +120,11 @@ func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *stat
 	t.Helper()
 	opened := m.Open(t, plugin.Config{Station: o.Station, DataDir: "d" + string(o.Station)})
 	d := &fakeStore{Memory: m, Queued: &storagetest.Queued{Storage: opened}}
-	boot, err := d.Boot(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	o.Store, o.Clock, o.Log, o.Boot = d, hlc.NewClock(time.Now, boot.High), slog.New(slog.DiscardHandler), boot.Number
 	monitor := observe.NewMonitor(func(id.Object) string { return "" })
-	o.Observer = monitor
-	s := &station{disk: d, Monitor: monitor, Dispatcher: kernel.New(o)}
+	o.Store, o.Observer = d, monitor
+	s := &station{disk: d, Monitor: monitor, Dispatcher: kerneltest.Start(t, o)}
 	s.Queue = scheduler.Queue{Kernel: s.Dispatcher}
 	s.Editor = dataedit.Editor{Kernel: s.Dispatcher}
-	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if err := s.Close(ctx); err != nil {
-			t.Errorf("Close: %v", err)
-		}
-	})
 	return s
 }
 

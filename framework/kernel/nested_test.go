@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -14,11 +13,11 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
@@ -427,11 +426,7 @@ func TestRemoteNestedCall(t *testing.T) {
 	m.OnCommit = g.hook
 	s := newStationOver(t, m, kernel.DefaultLimits())
 	e := fakePeers{calls: make(chan model.Call, 1)}
-	d := kernel.New(kernel.Options{
-		Station: "s1", Store: s.disk, Peers: e, Clock: hlc.NewClock(time.Now, 0),
-		Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
-	})
-	s.Dispatcher = d
+	s.Dispatcher = kerneltest.Start(t, kernel.Options{Store: s.disk, Peers: e})
 	s.put(t, "a", counter+`
 function PATCH() return nil, select(2, objects.call("far", "GET")) end`)
 	write := s.start("a", "GET")
@@ -452,9 +447,6 @@ function PATCH() return nil, select(2, objects.call("far", "GET")) end`)
 		t.Errorf("the caller got %d, %v", o.result.Status, o.err)
 	}
 	await(t, write)
-	if err := d.Close(context.Background()); err != nil {
-		t.Error(err)
-	}
 }
 
 // TestCloseDrainsNestedCalls checks that Close lets running calls finish, including their nested calls.

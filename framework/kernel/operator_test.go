@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -338,7 +339,7 @@ func TestLostUpload(t *testing.T) {
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	s.Dispatcher = kernel.New(o)
+	s.Dispatcher = kerneltest.Start(t, o)
 	s.Editor.Kernel = s.Dispatcher
 	s.put(t, "a", drive)
 	f := model.FileChange{Object: "a", Name: "x"}

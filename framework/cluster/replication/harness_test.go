@@ -20,8 +20,8 @@ import (
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/services/dataedit"
@@ -100,7 +100,7 @@ func (d *disk) Boot(ctx context.Context) (storage.Boot, error) {
 func (*disk) Up() bool { return true }
 
 // noScript is a placeholder program. In these tests, objects change only through operator edits.
-type noScript struct{}
+type noScript struct{ kerneltest.Program }
 
 func (noScript) NewVM(func()) (kernel.VM, error) { return nil, errors.New("there is no script") }
 
@@ -155,7 +155,7 @@ func (n *network) join(name id.Station) *station {
 	}
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience // a large commit can take many seconds on a busy machine
-	s.Dispatcher = kernel.New(kernel.Options{
+	s.Dispatcher = kerneltest.New(n.t, kernel.Options{
 		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: limits, Boot: boot.Number,
 		StartEpoch: func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
@@ -311,7 +311,7 @@ func (s *station) set(object id.Object, key, value string) error {
 // occupy keeps an object busy with a call until end is called. The started channel is closed once the call has begun.
 func (s *station) occupy(object id.Object, started chan struct{}) (end func()) {
 	until := make(chan struct{})
-	s.Serve(object, kernel.Source{Version: 2, Program: slowScript{started, until}})
+	s.Serve(object, kernel.Source{Version: 2, Program: slowScript{started: started, until: until}})
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -321,7 +321,10 @@ func (s *station) occupy(object id.Object, started chan struct{}) (end func()) {
 }
 
 // slowScript is a program whose loading blocks until a channel is closed.
-type slowScript struct{ started, until chan struct{} }
+type slowScript struct {
+	noScript
+	started, until chan struct{}
+}
 
 func (l slowScript) NewVM(func()) (kernel.VM, error) {
 	close(l.started)
@@ -409,12 +412,5 @@ func (s *station) position(object id.Object) lineage.Position {
 	}
 	return lineage.PositionOf(infos[0])
 }
-
-func (noScript) HasSchedules() bool         { return false }
-func (noScript) History() *history.Policy   { return &history.Policy{} }
-func (noScript) Recorded() bool             { return true }
-func (slowScript) HasSchedules() bool       { return false }
-func (slowScript) History() *history.Policy { return &history.Policy{} }
-func (slowScript) Recorded() bool           { return true }
 
 func (s *station) editor() dataedit.Editor { return dataedit.Editor{Kernel: s.Dispatcher} }

@@ -12,30 +12,16 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/lineage"
 	storagetsv "github.com/dbbasic/station/plugins/storage-tsv"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
-
-type store struct{ *storagetest.Queued }
-
-func (store) Up() bool { return true }
-
-type program struct{ *luahost.Program }
-
-func (p program) NewVM(yield func()) (kernel.VM, error) {
-	return p.Program.NewVM(luahost.DefaultLimits(), yield)
-}
-func (program) HasSchedules() bool       { return false }
-func (program) Recorded() bool           { return false }
-func (program) History() *history.Policy { return &history.Policy{} }
 
 // startMember starts the kernel of a cluster member on storage-tsv.
 func startMember(t *testing.T, name id.Station, folder string, replicate func([]storage.Commit)) *kernel.Dispatcher {
@@ -45,19 +31,15 @@ func startMember(t *testing.T, name id.Station, folder string, replicate func([]
 	if err := files.Configure(t.Context(), plugin.Config{Station: name, DataDir: folder}); err != nil {
 		t.Fatal(err)
 	}
-	d := kernel.New(kernel.Options{
-		Station: name, Store: store{&storagetest.Queued{Storage: files}}, Clock: hlc.NewClock(time.Now, 0), Log: log,
-		Limits: kernel.DefaultLimits(), Replicate: replicate, StartEpoch: func(context.Context, id.Object) error { return nil },
-	})
 	t.Cleanup(func() {
-		if err := d.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
 		if err := files.Close(context.Background()); err != nil {
 			t.Error(err)
 		}
 	})
-	return d
+	return kerneltest.Start(t, kernel.Options{
+		Station: name, Store: kerneltest.Store{Queued: &storagetest.Queued{Storage: files}},
+		Replicate: replicate, StartEpoch: func(context.Context, id.Object) error { return nil },
+	})
 }
 
 // folderContains reports whether any file below a folder contains a string.
@@ -93,7 +75,7 @@ function DELETE() state.erase("ada") state.delete("bob") end`))
 		sent := make(chan []storage.Commit, 1)
 		home := startMember(t, "s1", folders[0], func(commits []storage.Commit) { sent <- commits })
 		replica := startMember(t, "s2", folders[1], nil)
-		home.Serve("club", kernel.Source{Version: 1, Program: program{script}})
+		home.Serve("club", kernel.Source{Version: 1, Program: kerneltest.Program{Lua: script}})
 		home.Open("club", 1)
 		var head lineage.CommitID
 		call := func(method string) {

@@ -12,15 +12,13 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -28,6 +26,7 @@ import (
 
 // script is a Program that counts how often it is loaded.
 type script struct {
+	kerneltest.Program
 	text  string
 	loads atomic.Int64
 }
@@ -43,20 +42,13 @@ func (s *script) NewVM(yield func()) (kernel.VM, error) {
 	return p.NewVM(limits, yield)
 }
 
-func (s *script) MayMigrate() bool       { return luahost.MayMigrate([]byte(s.text), nil) }
-func (*script) HasSchedules() bool       { return false }
-func (*script) Recorded() bool           { return false }
-func (*script) History() *history.Policy { return &history.Policy{} }
-
-type store struct{ *storagetest.Queued }
-
-func (store) Up() bool { return true }
+func (s *script) MayMigrate() bool { return luahost.MayMigrate([]byte(s.text), nil) }
 
 // station runs a kernel and a Runner on in-memory storage.
 type station struct {
 	*Runner
 	t       *testing.T
-	store   store
+	store   kerneltest.Store
 	version uint64
 	woken   atomic.Int64       // number of times that the scheduler was woken
 	fetched chan chan struct{} // receives a channel for each http.fetch, which returns when that channel is closed
@@ -64,29 +56,23 @@ type station struct {
 
 func newStation(t *testing.T) *station {
 	t.Helper()
-	opened := storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "data"})
-	s := &station{t: t, store: store{&storagetest.Queued{Storage: opened}}, fetched: make(chan chan struct{})}
+	s := &station{t: t, store: kerneltest.Open(t, storagetest.NewMemory(), "s1"), fetched: make(chan chan struct{})}
 	s.start()
 	t.Cleanup(s.stop)
 	return s
 }
 
 func (s *station) start() {
-	boot, err := s.store.Boot(s.t.Context())
-	s.check(err)
 	log, limits := slog.New(slog.DiscardHandler), kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience
 	s.Runner = New(s.store)
-	k := kernel.New(kernel.Options{
-		Station: "s1", Store: s.store, Clock: hlc.NewClock(time.Now, boot.High), Log: log, Limits: limits, Boot: boot.Number,
-		Migrator: s.Runner, Jobs: s, Outgoing: s,
-	})
+	k := kerneltest.New(s.t, kernel.Options{Store: s.store, Limits: limits, Migrator: s.Runner, Jobs: s, Outgoing: s})
 	s.Start(Options{Kernel: k, IsHome: func(id.Object) bool { return true }, Log: log})
 }
 
 func (s *station) stop() {
 	s.Close()
-	s.check(s.Kernel.Close(context.Background()))
+	kerneltest.Close(s.t, s.Kernel)
 }
 
 func (s *station) Do(context.Context, *outgoing.Request) outgoing.Response {

@@ -2,30 +2,17 @@ package revert
 
 import (
 	"context"
-	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model/history"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
-	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
-
-type store struct{ *storagetest.Queued }
-
-func (store) Up() bool { return true }
-
-// program is a script that keeps a history and is never called.
-type program struct{ kernel.Program }
-
-func (program) HasSchedules() bool       { return false }
-func (program) History() *history.Policy { return &history.Policy{} }
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -36,13 +23,8 @@ func must(t *testing.T, err error) {
 
 // startKernel starts a kernel that serves the object "o".
 func startKernel(t *testing.T) *kernel.Dispatcher {
-	opened := storagetest.NewMemory().Open(t, plugin.Config{Station: "s", DataDir: "data"})
-	k := kernel.New(kernel.Options{
-		Station: "s", Store: store{&storagetest.Queued{Storage: opened}}, Clock: hlc.NewClock(time.Now, 0),
-		Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
-	})
-	t.Cleanup(func() { must(t, k.Close(context.Background())) })
-	k.Serve("o", kernel.Source{Version: 2, Program: program{}})
+	k := kerneltest.Start(t, kernel.Options{Store: kerneltest.Open(t, storagetest.NewMemory(), "s1")})
+	k.Serve("o", kernel.Source{Version: 2, Program: kerneltest.Program{}})
 	return k
 }
 

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/messages"
 	"github.com/dbbasic/station/framework/services/scheduler"
@@ -72,17 +72,14 @@ func (n *network) boot() {
 }
 
 func (n *network) serve(o id.Object) {
-	n.run.dispatch.Serve(o, kernel.Source{Version: 1, Program: luaProgram{n, n.run}})
+	n.run.dispatch.Serve(o, kernel.Source{Version: 1, Program: luaProgram{network: n, station: n.run}})
 }
 
 type luaProgram struct {
+	kerneltest.Program
 	*network
 	station *run
 }
-
-func (luaProgram) HasSchedules() bool       { return false }
-func (luaProgram) History() *history.Policy { return &history.Policy{} }
-func (luaProgram) Recorded() bool           { return true }
 
 func (p luaProgram) NewVM(yield func()) (kernel.VM, error) {
 	vm, err := p.script.NewVM(luahost.DefaultLimits(), yield)

@@ -13,15 +13,14 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/services/dataedit"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -99,18 +98,9 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 		}
 		return nil
 	}
-	store := disk{&storagetest.Queued{Storage: memory.Open(t, plugin.Config{Station: station, DataDir: "d"})}}
+	store := kerneltest.Open(t, memory, station)
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := kernel.New(kernel.Options{
-		Station:  station,
-		Store:    store,
-		Peers:    w,
-		Clock:    hlc.NewClock(time.Now, 0),
-		Log:      log,
-		Limits:   kernel.DefaultLimits(),
-		Jobs:     s,
-		Outgoing: w,
-	})
+	d := kerneltest.Start(t, kernel.Options{Station: station, Store: store, Peers: w, Jobs: s, Outgoing: w})
 	w.dispatchers[station] = d
 	for _, object := range objects {
 		d.Serve(object, kernel.Source{Version: 1, Program: program})
@@ -120,12 +110,7 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 		isHome := func(id.Object) bool { return true }
 		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: isHome, Log: log})
 	})
-	t.Cleanup(func() {
-		running.Wait()
-		if err := d.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	t.Cleanup(running.Wait)
 }
 
 // TestSideEffectsHappenOnce runs overlapping calls, nested calls, jobs and operator changes on two stations. Each POST must
@@ -144,8 +129,8 @@ func TestSideEffectsHappenOnce(t *testing.T) {
 					random:      rand.New(rand.NewPCG(uint64(seed), 1)),
 					posts:       map[string]int{},
 				}
-				w.start(t, "s1", script{p}, "a", "b")
-				w.start(t, "s2", script{p}, "c")
+				w.start(t, "s1", kerneltest.Program{Lua: p}, "a", "b")
+				w.start(t, "s2", kerneltest.Program{Lua: p}, "c")
 				w.faulty.Store(seed%2 == 1)
 				w.check(t, w.makeCalls(t, rand.New(rand.NewPCG(uint64(seed), 2))))
 			})

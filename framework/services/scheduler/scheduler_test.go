@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -77,9 +78,7 @@ func (m *machine) start(objects ...id.Object) *run {
 	s := scheduler.New()
 	s.Owns = func(id.Object) bool { return !m.departed.Load() }
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
-	r.dispatch = kernel.New(kernel.Options{
-		Station: "s1", Store: r, Log: log, Limits: m.limits, Clock: hlc.NewClock(time.Now, 0), Jobs: s,
-	})
+	r.dispatch = kerneltest.New(m.t, kernel.Options{Store: r, Log: log, Limits: m.limits, Clock: hlc.NewClock(time.Now, 0), Jobs: s})
 	queue, courier := scheduler.Queue{Kernel: r.dispatch}, m.courier
 	courier.Kernel = r.dispatch
 	r.admin = &scheduler.Admin{

@@ -10,33 +10,17 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
 )
-
-type script struct{ *luahost.Program }
-
-func (script) HasSchedules() bool       { return false }
-func (script) History() *history.Policy { return &history.Policy{} }
-func (script) Recorded() bool           { return true }
-
-func (s script) NewVM(yield func()) (kernel.VM, error) {
-	return s.Program.NewVM(luahost.DefaultLimits(), yield)
-}
-
-type disk struct{ *storagetest.Queued }
-
-func (disk) Up() bool { return true }
 
 // fakeMailer succeeds or fails depending on the recipient.
 type fakeMailer struct {
@@ -81,7 +65,7 @@ type fixture struct {
 	*kernel.Dispatcher
 	scheduler.Queue
 	source    kernel.Source
-	store     disk
+	store     kerneltest.Store
 	scheduler *scheduler.Scheduler
 	call      func(method string) string
 	stop      func() // stops the scheduler
@@ -91,22 +75,15 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	t.Helper()
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 256<<10, 1<<20 // small enough for tests to reach
-	store := disk{&storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
+	store := kerneltest.Open(t, storagetest.NewMemory(), "s1")
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := kernel.New(kernel.Options{
-		Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender,
-	})
-	t.Cleanup(func() {
-		if err := d.Close(context.Background()); err != nil {
-			t.Error(err)
-		}
-	})
+	d := kerneltest.Start(t, kernel.Options{Store: store, Limits: limits, Jobs: s, Outgoing: sender})
 	p, err := luahost.Compile([]byte(source))
 	if err != nil {
 		t.Fatal(err)
 	}
 	p.Settings.Outgoing = outgoing.Settings{SMTP: "smtp://example.com", MailRate: 100}
-	served := kernel.Source{Version: 1, Program: script{p}}
+	served := kernel.Source{Version: 1, Program: kerneltest.Program{Lua: p}}
 	d.Serve("a", served)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})

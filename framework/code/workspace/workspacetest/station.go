@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/kernel/kerneltest"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/services/migrate"
 	"github.com/dbbasic/station/framework/services/scheduler"
@@ -109,7 +110,7 @@ func (b *Station) TryBoot() error {
 	boot, err := store.Boot(b.T.Context())
 	b.Must(err)
 	clock := hlc.NewClock(func() time.Time { return time.Now().Add(b.Ahead) }, boot.High)
-	d := kernel.New(kernel.Options{Station: b.ID, Store: store, Clock: clock, Log: log, Limits: b.KernelLimits, Boot: boot.Number})
+	d := kerneltest.New(b.T, kernel.Options{Station: b.ID, Store: store, Clock: clock, Log: log, Limits: b.KernelLimits, Boot: boot.Number})
 	r, leave := b.openRegistry(log)
 	b.Manager = sources.New(sources.Options{
 		Kernel: d, Store: store, Log: log, Limits: b.ScriptLimits, Settings: luahost.Settings{Env: b.Env},
@@ -125,11 +126,7 @@ func (b *Station) TryBoot() error {
 		b.present.Store(nil)
 		b.Pause()
 		leave()
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		defer cancel()
-		if err := d.Close(ctx); err != nil {
-			b.T.Error(err)
-		}
+		kerneltest.Close(b.T, d)
 		if b.Workspace != nil {
 			b.Workspace.Close()
 		}
