@@ -18,7 +18,7 @@ var clusterOperations = []operation{
 	},
 	{
 		pattern: "POST /api/cluster/init",
-		summary: "Create a cluster with this station as its first member",
+		summary: "Create a Raft cluster with this station as its first member",
 		action:  "cluster.init",
 		needs:   admin,
 		body:    optional(jsonBody[apitypes.InitRequest]()),
