@@ -109,7 +109,7 @@ func TestContents(t *testing.T) {
 // TestSearchFindsTitles checks that a search for a page's title or topic ranks a page with that title or topic first.
 func TestSearchFindsTitles(t *testing.T) {
 	site, _ := sourceSite(t)
-	for _, query := range []string{"Clusters", "Jobs", "state", "files", "log", "backup", "Run behind nginx", "replace-station"} {
+	for _, query := range []string{"Raft clusters", "Jobs", "state", "files", "log", "backup", "Run in Docker", "cluster-maintenance"} {
 		results := site.Search(query)
 		if len(results) == 0 {
 			t.Errorf("Search(%q) found nothing", query)

@@ -34,6 +34,7 @@ type Site struct {
 // Section is a group of pages in the table of contents.
 type Section struct {
 	Title string
+	Opens string // title of the top-level part that starts with this section; empty for the part's other sections
 	Pages []*Page
 }
 
@@ -75,9 +76,14 @@ func Load(files fs.FS) (*Site, error) {
 	}
 	home.Title = "Documentation"
 	site := &Site{Home: home}
+	opens := ""
 	for line := range strings.SplitSeq(home.Markdown, "\n") {
 		if title, ok := strings.CutPrefix(line, "## "); ok {
-			site.Sections = append(site.Sections, Section{Title: title})
+			opens = title
+		}
+		if title, ok := strings.CutPrefix(line, "### "); ok {
+			site.Sections = append(site.Sections, Section{Title: title, Opens: opens})
+			opens = ""
 		}
 		entry := contentsEntry.FindStringSubmatch(line)
 		if entry == nil || len(site.Sections) == 0 {

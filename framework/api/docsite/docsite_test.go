@@ -10,8 +10,9 @@ import (
 func sampleFiles() fstest.MapFS {
 	files := fstest.MapFS{}
 	for name, text := range map[string]string{
-		"README.md": "# Documentation\n## Lua\n- [state](lua/state.md): Key-value data.\n- [Chat](recipes/chat/README.md): A chat.\n" +
-			"## HTTP\n- [State API](http/state.md): Edit keys.\n",
+		"README.md": "# Documentation\n## Building\n### Lua\n- [state](lua/state.md): Key-value data.\n" +
+			"### Recipes\n- [Chat](recipes/chat/README.md): A chat.\n" +
+			"## Reference\n### HTTP\n- [State API](http/state.md): Edit keys.\n",
 		"lua/state.md": "# state\nA little store.\n## `state.get` & max_body\nReturns a value.\n## Expiry\nKeys have no TTL.\n## Expiry\n" +
 			"[api](../http/state.md#keys) [chat](../recipes/chat/README.md) [home](../README.md) [here](#expiry) " +
 			"[code](../../sdk/DESIGN.md#add) [web](https://example.com/a.md)\n\n<script>alert(1)</script>\n",
@@ -41,6 +42,16 @@ func TestLoadReportsMissingFiles(t *testing.T) {
 		if _, err := Load(files); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("Load without %s: got %v, want an error that names the file", name, err)
 		}
+	}
+}
+
+func TestLoadGroupsSections(t *testing.T) {
+	var got []string
+	for _, section := range sampleSite(t).Sections {
+		got = append(got, section.Opens+"/"+section.Title)
+	}
+	if want := []string{"Building/Lua", "/Recipes", "Reference/HTTP"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
@@ -115,6 +126,7 @@ func TestPageHTML(t *testing.T) {
 		"lua/state": {
 			`<h2 id="stateget--max_body">`,
 			`<h2 id="expiry-1">`,
+			`<p>Reference</p>`,
 			`<a href="/console/docs/http/state#keys">api</a>`,
 			`<a href="/console/docs/recipes/chat">chat</a>`,
 			`<a href="/console/docs/">home</a>`,

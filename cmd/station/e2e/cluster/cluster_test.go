@@ -20,7 +20,7 @@ type clusterPage struct {
 
 func openClusterPage(t *testing.T) *clusterPage {
 	p := &clusterPage{t: t}
-	for _, b := range stationtest.SectionBlocks(t, "Cluster guides") {
+	for _, b := range stationtest.SectionBlocks(t, "Raft cluster guides") {
 		if b.Language == "sh" {
 			p.lines = append(p.lines, strings.Split(strings.TrimSpace(b.Text), "\n")...)
 		}

@@ -107,7 +107,7 @@ func TestClusterPage(t *testing.T) {
 // documentedOutput returns the block that follows a command in the cluster guides.
 func documentedOutput(t *testing.T, command string) stationtest.CodeBlock {
 	t.Helper()
-	blocks := stationtest.SectionBlocks(t, "Cluster guides")
+	blocks := stationtest.SectionBlocks(t, "Raft cluster guides")
 	i := slices.Index(blocks, stationtest.CodeBlock{Language: "sh", Text: command + "\n"})
 	if i < 0 || i+1 == len(blocks) {
 		t.Fatalf("the cluster guides show no output for %q", command)
@@ -123,7 +123,7 @@ func TestClusterCompose(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := ""
-	for _, b := range stationtest.CodeBlocks(t, "docs/how-to/cluster-compose.md") {
+	for _, b := range stationtest.CodeBlocks(t, "docs/how-to/create-cluster.md") {
 		if b.Language == "yaml" {
 			file = b.Text
 		}

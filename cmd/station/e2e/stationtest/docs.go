@@ -126,7 +126,7 @@ func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 // CodeBlock is a fenced code block in a document.
 type CodeBlock struct{ Language, Text string }
 
-// Pages returns the pages of the documentation at or under a path, such as "docs/how-to" or "docs/how-to/nginx.md", in reading
+// Pages returns the pages of the documentation at or under a path, such as "docs/how-to" or "docs/how-to/https.md", in reading
 // order. It reads the docs folder, not the copy in the binary.
 func Pages(t *testing.T, path string) []*docsite.Page {
 	t.Helper()
@@ -156,7 +156,7 @@ func CodeBlocks(t *testing.T, path string) []CodeBlock {
 	return blocks
 }
 
-// SectionBlocks returns the fenced blocks of all pages in a section of the table of contents, such as "Cluster guides".
+// SectionBlocks returns the fenced blocks of all pages in a section of the table of contents, such as "Plugin guides".
 func SectionBlocks(t *testing.T, section string) []CodeBlock {
 	t.Helper()
 	var blocks []CodeBlock

@@ -73,6 +73,9 @@ type printer struct {
 func (p printer) topics() error {
 	w := tabwriter.NewWriter(p.out, 0, 0, 2, ' ', 0)
 	for _, section := range p.site.Sections {
+		if section.Opens != "" {
+			fmt.Fprintf(w, "%s\n\n", strings.ToUpper(section.Opens))
+		}
 		fmt.Fprintln(w, section.Title)
 		for _, page := range section.Pages {
 			fmt.Fprintf(w, "  %-20s\t%s\n", p.site.Topic(page), page.Summary)
