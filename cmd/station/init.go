@@ -56,9 +56,7 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(),
-		map[string]string{"project": name, "log_retention": "90d"})
-	left := writeOwn(stdout, dir, config.FileName, example, never)
+	left := writeOwn(stdout, dir, config.FileName, config.Starter(name), never)
 	written := writeScripts(stdout, dir, cli.Is(cmd, "examples"))
 	agents := writeIfMissing(stdout, dir, agentsFile, agentsText)
 	if err := errors.Join(left, written, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore))); err != nil {

@@ -6,7 +6,6 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -374,38 +373,22 @@ func TestLoadIsCanceled(t *testing.T) {
 	}
 }
 
-var commentedOut = regexp.MustCompile(`(?m)^( *)#([^ ])`)
-
-// TestExample checks that the settings file written by "station init" sets only the given options, and that uncommenting all
-// of the file's commented-out settings sets each of them to its default.
-func TestExample(t *testing.T) {
-	write := func(set map[string]string) string {
-		return string(config.Example(
-			plugin.Info{Name: "tsv", Kind: plugin.Storage, Options: schemas["storage tsv"]},
-			plugin.Info{Name: "http", Kind: plugin.Transport, Options: schemas["transport http"]}, set))
+// TestStarter checks that the settings file written by "station init" is short, and sets only the project and the log retention.
+func TestStarter(t *testing.T) {
+	const project = `my "${shop}"` // a folder can have any name
+	text := string(config.Starter(project))
+	if strings.Count(text, "\n") > 15 || !strings.Contains(text, "station docs settings") {
+		t.Errorf("want at most 15 lines that point to the reference, got:\n%s", text)
 	}
-	inFolder(t, write(map[string]string{"log_retention": "90d"}))
+	inFolder(t, text)
+	got := map[string]string{}
 	for _, s := range load(t, sources("station.hcl")).Settings {
-		if set := s.Name == "log_retention"; set != (s.From == config.File) || set && s.Value != "90d" {
-			t.Errorf("%s is %q from %s in the unedited example", s.Name, s.Value, s.Origin())
+		if s.From == config.File {
+			got[s.Name] = s.Value
 		}
 	}
-	text := write(nil)
-	inFolder(t, commentedOut.ReplaceAllString(text, "$1$2"))
-	defaults := load(t, sources("")).Settings
-	all := load(t, sources("station.hcl")).Settings
-	if len(all) != len(defaults) {
-		t.Fatalf("%d settings, want %d", len(all), len(defaults))
-	}
-	for i, s := range all {
-		if s.From != config.File || s.Name != defaults[i].Name || s.Value != defaults[i].Value {
-			t.Errorf("%s %s is %q from %s, want %q from the file", s.Block, s.Name, s.Value, s.Origin(), defaults[i].Value)
-		}
-	}
-	for line := range strings.Lines(text) {
-		if len(line) > 100 {
-			t.Errorf("a line of %d bytes: %s", len(line), line)
-		}
+	if diff := cmp.Diff(map[string]string{"project": project, "log_retention": "90d"}, got); diff != "" {
+		t.Errorf("settings from the file (-want +got):\n%s", diff)
 	}
 }
 

@@ -51,7 +51,7 @@ func TestInstructionsWork(t *testing.T) {
 	}
 	s := stationtest.LaunchIn(t, dir)
 	out := ""
-	for line := range strings.Lines(commands + "station deploy --yes") {
+	for line := range strings.Lines(commands + "station deploy --dry-run\nstation deploy --yes") {
 		out += run(t, s, dir, line)
 	}
 	if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", s.URL+"/objects/shop", `{"q":{}}`, nil); r.Status != http.StatusOK {
@@ -84,12 +84,15 @@ func TestInstructionsAreTrue(t *testing.T) {
 	}
 	script := "local default_rows, max_rows = " + numbers[0] + ", " + strings.ReplaceAll(numbers[1], ",", "") + "\n"
 
-	script += "local login = require 'station.login'\nfunction test_names()\n"
+	script += "local login, web, admin = require 'station.login', require 'station.web', require 'station.admin'\nfunction test_names()\n"
 	libraries := regexp.MustCompile(`Other libraries: .*`).FindString(text)
 	names := regexp.MustCompile("`([a-z]+)`").FindAllStringSubmatch(libraries, -1)
 	names = append(names, regexp.MustCompile("`([a-z]+\\.[a-z_]+)").FindAllStringSubmatch(text, -1)...)
+	// These names are nil in a test function. traps.lua checks the first four, and TestDocs and TestTour use the others.
+	unset := []string{"object.access", "object.before", "call.route", "io.open", "object.instances", "object.host", "object.mounts",
+		"call.account"}
 	for _, name := range names {
-		if !slices.Contains([]string{"object.access", "object.before", "call.route", "io.open"}, name[1]) { // traps.lua checks these
+		if !slices.Contains(unset, name[1]) {
 			script += "  assert(" + name[1] + ", '" + name[1] + " does not exist')\n"
 		}
 	}

@@ -1,9 +1,9 @@
 -- These tests check the statements in AGENTS.md. The Go test defines default_rows and max_rows.
-object.access = { GET = "public", ["GET /admin"] = "operator" }
+object.access = { GET = "public", ["GET /stats"] = "operator" }
 object.before = function(request, call) return request.show and call.route end
 
 route("GET /text", function() return "<p>" end)
-route("GET /admin", function() return "secret" end)
+route("GET /stats", function() return "secret" end)
 route("POST /returns", function() return state.incr("returned"), 400 end)
 route("POST /fails", function() pcall(fail, 400, "no", "No. " .. state.incr("failed")) end)
 
@@ -18,8 +18,8 @@ end
 function test_access()
   assert(test.request("GET /text?show=1").body == "GET /text")
   assert(test.request("GET /text", { visitor = true }).status == 200)
-  assert(test.request("GET /admin", { visitor = true }).status == 404)
-  assert(test.request("GET /admin").status == 200)
+  assert(test.request("GET /stats", { visitor = true }).status == 404)
+  assert(test.request("GET /stats").status == 200)
 end
 
 function test_language()
