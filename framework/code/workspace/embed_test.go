@@ -191,7 +191,7 @@ func TestInvalidEmbeddedFiles(t *testing.T) {
 	refused("shop/Seite 1.html is not valid UTF-8: line 1 contains the byte 0xe9")
 	b.Save("shop/Seite 1.html", strings.Repeat("x", luahost.MaxSource+1))
 	refused("shop/Seite 1.html is too large to embed: the limit is 256 KiB; " +
-		`put images and other static files in files/ID/ (see "station docs first-site#add-images")`)
+		`put images and other static files in files/ID/ (see "station docs files#serving-files")`)
 	b.Write("page", "linked")
 	b.Must(os.Remove(b.Path("shop/Seite 1.html")))
 	b.Must(os.Symlink("../page", b.Path("shop/Seite 1.html")))

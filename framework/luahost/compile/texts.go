@@ -147,7 +147,7 @@ func EmptyFile(path string) string { return path + " is empty" }
 func NoFile(path string) string { return "there is no file " + path + " in the scripts folder" }
 
 // staticAdvice ends the error for a file that is probably an image, a font or a download.
-const staticAdvice = `; put images and other static files in files/ID/ (see "station docs first-site#add-images")`
+const staticAdvice = `; put images and other static files in files/ID/ (see "station docs files#serving-files")`
 
 // CheckText returns the reason why text cannot be embedded, or "" if the text is acceptable.
 func CheckText(path string, text []byte) string {

@@ -38,7 +38,6 @@ var selfContained = []string{
 	"docs/recipes",
 	"docs/reference/http",
 	"docs/reference/lua",
-	"docs/start/first-site.md",
 }
 
 // TestDocs runs the examples of each self-contained page on its own station.

@@ -7,14 +7,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestReadme checks the README's two opening commands and runs its example. TestServe runs the first command, and CI runs the second.
+// TestReadme checks the README's two opening commands and runs its example and terminal session. TestServe runs the first command,
+// and CI runs the second.
 func TestReadme(t *testing.T) {
 	testenv.Program(t, "curl")
 	readme, err := os.ReadFile(filepath.Join(stationtest.Root, "README.md"))
@@ -28,8 +31,31 @@ func TestReadme(t *testing.T) {
 	if got, want := blocks[0].Text, "go run ./cmd/station serve\ngo test ./...\n"; got != want {
 		t.Fatalf("got opening commands %q, want %q", got, want)
 	}
-	work, _ := stationtest.WorkDir(t)
-	runGuestbook(t, work, blocks[1:])
+	work, scripts := stationtest.WorkDir(t)
+	s := stationtest.LaunchIn(t, work)
+	if err := stationtest.WriteNew(filepath.Join(scripts, "guestbook.lua"), blocks[1].Text); err != nil {
+		t.Fatal(err)
+	}
+	waitForScript(t, s, "guestbook")
+	checkCommands(t, s, work, splitSessions(blocks[2:]))
+	s.Shutdown()
+}
+
+// splitSessions replaces each console block with a sh block and a text block for each of its commands, which start with "$ ".
+func splitSessions(blocks []stationtest.CodeBlock) []stationtest.CodeBlock {
+	var split []stationtest.CodeBlock
+	for _, b := range blocks {
+		if b.Language != "console" {
+			split = append(split, b)
+			continue
+		}
+		for step := range strings.SplitSeq(strings.TrimPrefix(b.Text, "$ "), "\n$ ") {
+			command, output, _ := strings.Cut(step, "\n")
+			split = append(split, stationtest.CodeBlock{Language: "sh", Text: command})
+			split = append(split, stationtest.CodeBlock{Language: "text", Text: output})
+		}
+	}
+	return split
 }
 
 // TestTour follows the installation guide and then the tour, as a new user would.
@@ -37,11 +63,15 @@ func TestTour(t *testing.T) {
 	testenv.Program(t, "curl")
 	got := stationtest.CodeBlocks(t, "docs/start/install.md")
 	want := []stationtest.CodeBlock{
+		{Language: "sh", Text: "go install github.com/dbbasic/station/cmd/station@latest\n"},
 		{Language: "sh", Text: "go install ./cmd/station\n"},
 		{Language: "sh", Text: "station init ~/tour\ncd ~/tour\nstation serve\n"},
 	}
 	if !slices.Equal(got, want) {
 		t.Fatalf("got installation commands %q, want %q", got, want)
+	}
+	if regexp.MustCompile(`(?m)^(replace|exclude)\b`).MatchString(readFile(t, filepath.Join(stationtest.Root, "go.mod"))) {
+		t.Error(`go.mod has a replace or exclude directive, which breaks "go install" with @latest`)
 	}
 
 	bin := t.TempDir()
@@ -55,25 +85,69 @@ func TestTour(t *testing.T) {
 	if out, err := exec.Command(filepath.Join(bin, "station"), "init", work).CombinedOutput(); err != nil {
 		t.Fatalf("station init: %v\n%s", err, out)
 	}
-	runGuestbook(t, work, stationtest.CodeBlocks(t, "docs/start/tour.md"))
+	runTour(t, work)
 }
 
-// runGuestbook starts a station in work, saves all Lua blocks as the guestbook script while the station runs, and runs the commands.
-func runGuestbook(t *testing.T, work string, blocks []stationtest.CodeBlock) {
+// runTour follows the tour in the project folder work: first on the project's own station, and then on a second one.
+func runTour(t *testing.T, work string) {
 	t.Helper()
+	local, rest := cutBlocks(t, stationtest.CodeBlocks(t, "docs/start/tour.md"),
+		"mkdir -p ~/tour-server/scripts\ncd ~/tour-server\nstation serve --watch=false --listen 127.0.0.1:9001\n",
+		"export STATION_URL=http://127.0.0.1:9001\n")
 	s := stationtest.LaunchIn(t, work)
-	script := ""
-	for _, b := range blocks {
-		if b.Language == "lua" {
-			script += b.Text + "\n"
-		}
+	for _, b := range slices.Backward(local) { // the script last, so that a half-written template cannot add a version
+		stationtest.WriteBlock(t, filepath.Join(work, "scripts"), b)
 	}
-	if err := stationtest.WriteNew(filepath.Join(work, "scripts", "guestbook.lua"), script); err != nil {
+	waitForScript(t, s, "board")
+	checkCommands(t, s, work, local)
+
+	server := launchTourServer(t)
+	for i, b := range rest {
+		rest[i].Text = strings.ReplaceAll(b.Text, ":9001", ":8001") // checkCommands replaces that port with the real one
+	}
+	const good, bad = "  task.done_by = call.account.name\n", "  task = { id = task.id, done_by = call.account.name }\n"
+	release, repair := cutBlocks(t, rest, "-"+good+"+"+bad)
+	checkCommands(t, server, work, release)
+	script := filepath.Join(work, "scripts", "board.lua")
+	if err := os.WriteFile(script, []byte(strings.Replace(readFile(t, script), good, bad, 1)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "the script is live", func() bool {
-		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/guestbook/source").Status == http.StatusOK
-	})
-	checkCommands(t, s, work, blocks)
+	checkCommands(t, server, work, repair)
+	server.Shutdown()
 	s.Shutdown()
+}
+
+// cutBlocks returns the blocks before and after the consecutive blocks with the given texts, whose steps the caller performs itself.
+func cutBlocks(t *testing.T, blocks []stationtest.CodeBlock, texts ...string) (before, after []stationtest.CodeBlock) {
+	t.Helper()
+	hasText := func(b stationtest.CodeBlock, text string) bool { return b.Text == text }
+	for i := range len(blocks) - len(texts) + 1 {
+		if slices.EqualFunc(blocks[i:i+len(texts)], texts, hasText) {
+			return blocks[:i], blocks[i+len(texts):]
+		}
+	}
+	t.Fatalf("the page does not have the blocks %q", texts)
+	return nil, nil
+}
+
+// launchTourServer starts the tour's second station, in a temporary folder and on a free port.
+func launchTourServer(t *testing.T) *stationtest.Station {
+	t.Helper()
+	binary, err := stationtest.Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(binary, "serve", "--watch=false", "--listen", "127.0.0.1:0")
+	cmd.Dir = t.TempDir()
+	if err := os.Mkdir(filepath.Join(cmd.Dir, "scripts"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	return stationtest.Launch(t, cmd)
+}
+
+func waitForScript(t *testing.T, s *stationtest.Station, id string) {
+	t.Helper()
+	stationtest.Until(t, "the script is live", func() bool {
+		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/"+id+"/source").Status == http.StatusOK
+	})
 }

@@ -31,7 +31,7 @@ func TestRelease(t *testing.T) {
 	if binary := os.Getenv(stationtest.BinaryVariable); binary != "" { // the child process
 		work := filepath.Join(t.TempDir(), "tour")
 		mustRun(t, exec.Command(binary, "init", work))
-		runGuestbook(t, work, stationtest.CodeBlocks(t, "docs/start/tour.md"))
+		runTour(t, work)
 		return
 	}
 	host := runtime.GOOS + "_" + runtime.GOARCH
@@ -64,7 +64,7 @@ func TestRelease(t *testing.T) {
 	}
 
 	path := t.TempDir()
-	for _, name := range []string{"cat", "curl", "sed", "sh"} { // the programs that the tour uses
+	for _, name := range []string{"curl", "rm", "sh"} { // the programs that the tour uses
 		if err := os.Symlink(testenv.Program(t, name), filepath.Join(path, name)); err != nil {
 			t.Fatal(err)
 		}
