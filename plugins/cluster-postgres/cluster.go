@@ -95,7 +95,7 @@ func (c *Cluster) Status(context.Context) (cluster.Status, error) {
 
 // SetMember implements cluster.Voters. It always fails.
 func (c *Cluster) SetMember(context.Context, cluster.Member) error {
-	return errs.New(errs.Invalid, "", "Stations on PostgreSQL do not vote.")
+	return errs.New(errs.Invalid, "", "A PostgreSQL cluster has no votes.")
 }
 
 // keptRevisions is the number of revisions for which the outcome of a change is kept, so that a retry does not apply it again.

@@ -70,7 +70,11 @@ func documentSetting(b *strings.Builder, o plugin.Option, block string, t target
 	} else if n, err := strconv.ParseInt(o.Default, 10, 64); err == nil && o.Type == plugin.Integer {
 		fmt.Fprintf(b, "- Default: %s\n", documentNumber(o, n))
 	} else {
-		fmt.Fprintf(b, "- Default: `%s`\n", written(o.Type, o.Default))
+		value := o.Default
+		if o.Type == plugin.String || o.Type == plugin.Duration {
+			value = strconv.Quote(value)
+		}
+		fmt.Fprintf(b, "- Default: `%s`\n", value)
 	}
 	if len(o.OneOf) > 0 {
 		fmt.Fprintf(b, "- Allowed values: `\"%s\"`\n", strings.Join(o.OneOf, "\"`, `\""))

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	"github.com/dbbasic/station/sdk/plugin"
 )
 
 const starter = `# Station settings. Restart the station after you change them.
@@ -21,13 +19,6 @@ storage "tsv" {
 
 // Starter returns the settings file for a new project with the given name.
 func Starter(project string) []byte {
-	return fmt.Appendf(nil, starter, written(plugin.String, project))
-}
-
-// written formats a value as HCL.
-func written(t plugin.Type, text string) string {
-	if t != plugin.String && t != plugin.Duration {
-		return text // numbers, booleans and lists need no quoting
-	}
-	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(text))
+	quoted := strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(project))
+	return fmt.Appendf(nil, starter, quoted)
 }
