@@ -17,7 +17,6 @@ type (
 
 // Short names for the helpers that most tests use.
 var (
-	broken           = workspacetest.Broken
 	callsAny         = workspacetest.CallsAny
 	expectAll        = workspacetest.ExpectAll
 	exports          = workspacetest.Exports

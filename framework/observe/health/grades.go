@@ -58,7 +58,7 @@ func (r *Reason) Alerts() bool { return r.Grade == Critical || r.Kind == ReasonF
 // ReasonKind classifies a health problem.
 type ReasonKind string
 
-// The kinds of problems, most severe first.
+// The kinds of problems. The order of phrases ranks them.
 const (
 	ReasonPlugin    ReasonKind = "plugin"      // a plugin is down or unhealthy
 	ReasonLoss      ReasonKind = "loss"        // storage has lost data
