@@ -36,6 +36,9 @@ func TestFreezeRefusesChanges(t *testing.T) {
 				wantRestoring(t, method, err)
 			}
 			wantRestoring(t, "SetState", s.SetState(t.Context(), model.StateChange{Object: object, Key: "count", Value: []byte("1")}))
+			wantRestoring(t, "UpdateLarge", s.UpdateLarge(t.Context(), object, "", func(_ context.Context, tx kernel.Tx) error {
+				return tx.Set("count", []byte("1"))
+			}))
 		}
 		p.wantRequests(t)
 		if got := s.mustCount(t, "shop", "GET"); got != 100 {

@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -13,10 +12,10 @@ import (
 // lock, so reads continue until the commit is submitted. The commit, including its history, must fit in one message to storage (128 MiB).
 func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (err error) {
 	tx := &transaction{requestID: requestID, large: true}
-	migrating := d.migrationGuard()
+	guard := d.editGuard()
 	_, err = d.between(ctx, name, true, 2*d.Limits.MaxTime, func(_ context.Context, o *object) (*pending, error) {
-		if migrating(o) {
-			return o.latest, migration.ErrPending
+		if err := guard(o); err != nil {
+			return o.latest, err
 		}
 		tx.o, tx.detached = o, &detachedCall{snapshot: o.live.copy(), waits: true, sideEffects: true}
 		o.mu.Lock()
