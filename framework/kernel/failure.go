@@ -1,16 +1,13 @@
 package kernel
 
 import (
-	"cmp"
-	"context"
 	"encoding/json"
 	"log/slog"
+	"time"
 
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -50,60 +47,16 @@ func (tx *transaction) logFailure(err error) {
 	if encErr != nil {
 		tx.o.d.Log.Error("cannot log a script failure", "object", tx.o.id, "error", encErr)
 	}
-	if tx.o.id.IsInstance() && tx.task != nil && level == storage.Error {
-		fields["instance"] = tx.o.id.Name()
-		tx.task.failure = &failure{e.Text(), fields}
+	if level == storage.Error {
+		tx.task.logged = tx.entries
 	}
 }
 
-// failure is an instance's script error, for the log of its script.
-type failure struct {
-	message string
-	fields  map[string]any
-}
-
-// logInScript copies an instance's failure to its script's log, which the script's author reads, and which exists even if the instance
-// does not.
-func (d *Dispatcher) logInScript(t *task) {
-	if t.failure == nil || d.dryRun != nil {
-		return
+// copyLog passes the log entries of an instance's call, which ended with err, to Options.CopyLog.
+func (d *Dispatcher) copyLog(t *task, err error) {
+	if len(t.logged) > 0 && t.call.Object.IsInstance() && d.CopyLog != nil {
+		d.CopyLog(t.event(err, time.Time{}))
 	}
-	log := d.LogFailure
-	if d.Shards != nil {
-		log = d.Scripts.LogFailure
-	}
-	t.failure.fields["in_instance_log"] = t.logStored
-	fields, err := json.Marshal(t.failure.fields)
-	if err == nil {
-		f := InstanceFailure{RequestID: t.call.RequestID, Version: t.source.Version, Message: t.failure.message, Fields: fields}
-		err = log(context.WithoutCancel(t.ctx), t.call.Object.Script(), f)
-	}
-	if err != nil {
-		d.Log.Debug("cannot copy an instance's failure to its script's log", "object", t.call.Object, "error", err)
-	}
-}
-
-// InstanceFailure is the log entry of an instance's failed call, or a warning or an error that the instance logged.
-type InstanceFailure struct {
-	RequestID string
-	Version   uint64
-	Level     storage.Level // storage.Error if empty
-	Message   string
-	Fields    []byte
-}
-
-// LogFailure writes an instance's failure to the log of its script, which must run on this station.
-func (d *Dispatcher) LogFailure(ctx context.Context, script id.Object, f InstanceFailure) error {
-	return d.runInternal(ctx, script, func(_ context.Context, o *object) (*pending, error) {
-		if !o.isOpen() {
-			return nil, model.MovingError(o.id)
-		}
-		tx := &transaction{o: o, requestID: f.RequestID, source: f.Version}
-		if err := cmp.Or(o.checkService(), tx.append(cmp.Or(f.Level, storage.Error), f.Message, f.Fields)); err != nil {
-			return nil, err
-		}
-		return tx.save()
-	})
 }
 
 // reportFailure writes a script failure to the station's log, which may be the only log that the script's author reads.

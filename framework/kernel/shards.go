@@ -20,14 +20,6 @@ type Shards interface {
 	Exit(object id.Object)
 }
 
-// Scripts reaches the object of a script whose instances run on other stations. Package instances implements it.
-type Scripts interface {
-	// QueryIndex runs a query at the script's home.
-	QueryIndex(ctx context.Context, script id.Object, q query.Request) (query.Result, error)
-	// LogFailure calls Dispatcher.LogFailure at the script's home.
-	LogFailure(ctx context.Context, script id.Object, f InstanceFailure) error
-}
-
 // isAway reports whether an object is on shared storage, and does not run on this station.
 func (d *Dispatcher) isAway(name id.Object) bool {
 	return d.Shards != nil && d.Peers.Home(name) != d.Station
@@ -36,7 +28,7 @@ func (d *Dispatcher) isAway(name id.Object) bool {
 // remoteIndex returns the index of a script that is away.
 func (d *Dispatcher) remoteIndex(script id.Object) query.Index {
 	return query.Index{Remote: func(ctx context.Context, q query.Request) (result query.Result, err error) {
-		d.withoutSlot(func() { result, err = d.Scripts.QueryIndex(ctx, script, q) })
+		d.withoutSlot(func() { result, err = d.QueryIndex(ctx, script, q) })
 		return result, err
 	}}
 }

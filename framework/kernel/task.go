@@ -48,7 +48,6 @@ type task struct {
 	retries     int      // number of times the call has been rerun
 
 	refusedEmails []string        // see transaction.refusedEmails
-	failure       *failure        // see logInScript
 	logged        []storage.Entry // see CallEvent.Logged
 	logStored     bool
 

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/dbbasic/station/framework/internal/rpc"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -49,7 +48,7 @@ type routes struct {
 	failing        rpc.Func[id.Object, none, bool]
 	reserve        rpc.Stream[id.Object, reservation, none]
 	query          rpc.Func[id.Object, []byte, []byte]
-	logFailure     rpc.Action[id.Object, kernel.InstanceFailure]
+	log            rpc.Action[id.Object, []logCopy]
 
 	// On each station:
 	loaded rpc.Func[id.Station, mount, []id.Object]
@@ -59,9 +58,6 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 	var shards, replicas *rpc.Endpoint = nil, peers
 	if m.spread {
 		shards, replicas = peers, nil
-	}
-	logFailure := func(ctx context.Context, script id.Object, f kernel.InstanceFailure) error {
-		return m.Kernel.LogFailure(ctx, script, f)
 	}
 	return routes{
 		delete:         rpc.Register(peers, "/instance/delete", m.deleteHere),
@@ -80,7 +76,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		failing:        rpc.Register(shards, "/script/failing", m.failingHere),
 		reserve:        rpc.RegisterStream(shards, "/script/reserve", m.holdReservation),
 		query:          rpc.Register(shards, "/script/query", m.queryHere),
-		logFailure:     rpc.RegisterAction(shards, "/script/log", logFailure),
+		log:            rpc.RegisterAction(shards, "/script/log", m.logHere),
 		loaded:         rpc.Register(shards, "/instances/loaded", m.loadedHere),
 	}
 }

@@ -155,12 +155,7 @@ func (m *Manager) loadedHere(_ context.Context, _ id.Station, t mount) ([]id.Obj
 	return slices.DeleteFunc(m.Kernel.LoadedInstances(t.Script), func(name id.Object) bool { return !t.includes(name) }), nil
 }
 
-// LogFailure implements kernel.Scripts.
-func (m *Manager) LogFailure(ctx context.Context, script id.Object, f kernel.InstanceFailure) error {
-	return m.at.logFailure(ctx, script, f)
-}
-
-// QueryIndex implements kernel.Scripts. It uses gob, because JSON has no infinite sums and would alter invalid UTF-8.
+// QueryIndex implements kernel.Options.QueryIndex. It uses gob, because JSON has no infinite sums and would alter invalid UTF-8.
 func (m *Manager) QueryIndex(ctx context.Context, script id.Object, q query.Request) (result query.Result, err error) {
 	var request bytes.Buffer
 	if err := gob.NewEncoder(&request).Encode(q); err != nil {

@@ -201,9 +201,6 @@ func (s *station) count(size int) {
 func (s *station) record(object id.Object, entries []storage.Entry) {
 	for _, e := range entries {
 		s.count(len(e.Message) + len(e.Fields))
-		if !object.IsInstance() && bytes.Contains(e.Fields, []byte(`"in_instance_log":true`)) { // the script's copy of a failure
-			continue
-		}
 		if object != s.call.Object {
 			e.Message = string(object) + ": " + e.Message
 		}
