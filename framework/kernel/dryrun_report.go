@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -25,7 +27,6 @@ func (t *dryRun) report(result *model.DryRunResult) {
 	if t.pendingRequest != nil {
 		result.PendingRequest = outgoingRequest(t.pendingRequest)
 	}
-	result.Events, result.Omitted = t.published.Events, t.published.Omitted
 	r := report{DryRunResult: result, now: t.began, seen: map[change]bool{{object: result.Call.Object, name: t.jobKey}: true}}
 	for i := range t.commits {
 		c := &t.commits[i]
@@ -49,6 +50,8 @@ func (t *dryRun) report(result *model.DryRunResult) {
 			}
 		}
 	}
+	r.n, r.bytes = 0, 0 // the limits apply separately to events
+	r.Events = slices.DeleteFunc(t.events, func(e events.Published) bool { return !r.room(len(e.Topic) + len(e.Data)) })
 }
 
 // report collects changes without duplicates.

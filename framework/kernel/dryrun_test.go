@@ -209,6 +209,13 @@ func TestTryIsBounded(t *testing.T) {
 	if tried.Err != nil || len(tried.State) != model.MaxDryRunChanges || tried.Omitted != 2000-model.MaxDryRunChanges {
 		t.Errorf("of 2000 keys, %d are listed and %d omitted; %v", len(tried.State), tried.Omitted, tried.Err)
 	}
+	for _, c := range []struct{ size, published, listed int }{{1, 1001, 1000}, {64<<10 - 3, 100, 64}} {
+		s.put(t, "d", fmt.Sprintf(`function GET() for i = 1, %d do events.publish("a", ("x"):rep(%d)) end end`, c.published, c.size))
+		tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "d", Method: "GET"}})
+		if tried.Err != nil || len(tried.Events) != c.listed || tried.Omitted != c.published-c.listed {
+			t.Errorf("%+v: %d events are listed and %d omitted; %v", c, len(tried.Events), tried.Omitted, tried.Err)
+		}
+	}
 }
 
 // TestTryJob checks that a dry run executes a job as if the job were due, and leaves the job scheduled.

@@ -57,23 +57,12 @@ func (o *object) send(ctx context.Context, r *outgoing.Request) (_ outgoing.Resp
 		defer cancel()
 		ctx = limited
 	}
-	inProgress := o.fetches()
 	select {
-	case inProgress <- struct{}{}:
-		defer func() { <-inProgress }()
+	case o.fetching <- struct{}{}:
+		defer func() { <-o.fetching }()
 		return o.d.Outgoing.Do(ctx, r), true
 	case <-ctx.Done():
 		why := fmt.Sprintf("the object already has %d requests in progress", maxFetches)
 		return outgoing.Response{URL: r.URL.String(), Error: why}, false
 	}
-}
-
-// fetches returns the semaphore that counts the object's requests in progress.
-func (o *object) fetches() chan struct{} {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.fetching == nil {
-		o.fetching = make(chan struct{}, maxFetches)
-	}
-	return o.fetching
 }

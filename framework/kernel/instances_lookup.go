@@ -23,7 +23,7 @@ type Directory interface {
 
 // findInstance is find for an instance, which need not exist.
 func (d *Dispatcher) findInstance(name id.Object) (*object, error) {
-	if err := d.checkHasInstances(name.Script()); errs.Is(err, errs.NotFound) {
+	if _, err := d.policyOf(name.Script()); errs.Is(err, errs.NotFound) {
 		return nil, NotInService(name)
 	} else if err != nil {
 		return nil, err
@@ -31,20 +31,17 @@ func (d *Dispatcher) findInstance(name id.Object) (*object, error) {
 	return d.pin(name), nil
 }
 
-// checkHasInstances returns errs.NotFound unless a script is in service and sets `object.instances`.
-func (d *Dispatcher) checkHasInstances(script id.Object) error {
+// policyOf returns a script's `object.instances`, or errs.NotFound if the script is out of service or does not set it.
+func (d *Dispatcher) policyOf(script id.Object) (*instance.Policy, error) {
 	o, _ := d.lookUp(script)
 	if o == nil {
-		return NotInService(script)
+		return nil, NotInService(script)
 	}
 	p, err := PolicyOf(o.currentSource().Program)
-	switch {
-	case err != nil:
-		return err
-	case p == nil:
-		return errs.New(errs.NotFound, "", "There is no script %q that sets `object.instances`.", script)
+	if err == nil && p == nil {
+		err = errs.New(errs.NotFound, "", "There is no script %q that sets `object.instances`.", script)
 	}
-	return nil
+	return p, err
 }
 
 // pin returns an object's mailbox, creating it if necessary. An instance keeps that mailbox until the caller calls unpin.
@@ -53,17 +50,7 @@ func (d *Dispatcher) pin(name id.Object) *object {
 		return d.ensure(name)
 	}
 	script, _ := d.lookUp(name.Script())
-	o, _ := d.lookUp(name)
-	if o != nil {
-		o.mu.Lock()
-	}
-	if o != nil && o.dropped {
-		o.mu.Unlock()
-		o = nil
-	}
-	if o == nil {
-		o = d.locked(name)
-	}
+	o := d.locked(name)
 	defer o.mu.Unlock()
 	o.pins++
 	if script != nil {
@@ -186,7 +173,7 @@ func (d *Dispatcher) Exists(ctx context.Context, name id.Object) (bool, error) {
 		_, err := d.find(name)
 		return err == nil, nil
 	}
-	if err := d.checkHasInstances(name.Script()); errs.Is(err, errs.NotFound) {
+	if _, err := d.policyOf(name.Script()); errs.Is(err, errs.NotFound) {
 		return false, nil
 	} else if err != nil {
 		return false, err
@@ -233,7 +220,7 @@ func (tx *transaction) ListInstances(ctx context.Context, q storage.ObjectsQuery
 // viewScript is like View for the object of a script with instances. That object runs no calls, so waiting for it cannot deadlock.
 func (tx *transaction) viewScript(ctx context.Context, script id.Object, fn func(context.Context, Tx) error) (err error) {
 	d := tx.o.d
-	if err := d.checkHasInstances(script); err != nil {
+	if _, err := d.policyOf(script); err != nil {
 		return err
 	}
 	tx.block(func() { err = d.View(ctx, script, fn) })
@@ -259,13 +246,13 @@ func (tx *transaction) block(wait func()) {
 
 // IndexRows implements model.Object.
 func (tx *transaction) IndexRows(ctx context.Context, script id.Object, prefix string) (rows query.Index, err error) {
-	if o, _ := tx.o.d.lookUp(script); o != nil {
-		if p, _ := PolicyOf(o.currentSource().Program); p != nil && p.Index == "" { // viewScript reports an error
-			return rows, errs.New(errs.NotFound, "", "The script %q does not set `object.instances.index`.", script)
-		}
-	}
-	if d := tx.o.d; d.isAway(script) {
-		return d.remoteIndex(script), d.checkHasInstances(script)
+	switch p, err := tx.o.d.policyOf(script); {
+	case err != nil:
+		return rows, err
+	case p.Index == "":
+		return rows, errs.New(errs.NotFound, "", "The script %q does not set `object.instances.index`.", script)
+	case tx.o.d.isAway(script):
+		return tx.o.d.remoteIndex(script), nil
 	}
 	err = tx.viewScript(ctx, script, func(_ context.Context, index Tx) (err error) {
 		rows.Rows, _, err = index.Snapshot(prefix)

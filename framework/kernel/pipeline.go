@@ -211,7 +211,7 @@ func (p *pipeline) fail(c *pending) {
 	var dropped []*pending
 	for _, w := range p.waiting {
 		if w.live == c.live {
-			w.err = builtOn(c.err)
+			w.err = errUnstoredState(c.err)
 			dropped = append(dropped, w)
 		} else {
 			kept = append(kept, w)
@@ -220,12 +220,6 @@ func (p *pipeline) fail(c *pending) {
 	p.waiting = kept
 	p.mu.Unlock()
 	p.resolve(dropped)
-}
-
-// builtOn returns the error for a commit that follows a failed one.
-func builtOn(err error) error {
-	return errs.Wrap(errs.Unavailable, "kernel.Commit", err,
-		"This change was not saved, because it depends on an earlier change that could not be saved. Try again.")
 }
 
 // resolve wakes the goroutines waiting for commits whose outcome is known. It first subtracts the commits from the
@@ -251,7 +245,7 @@ func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 	case errs.Unavailable, errs.Unknown, errs.Fenced:
 		return err
 	case errs.OutOfSequence: // the commit was in flight when an earlier commit failed
-		return builtOn(err)
+		return errUnstoredState(err)
 	case errs.Invalid, errs.TooLarge:
 		if e.Code == "no_upload" { // the upload has expired, storage has restarted, or storage does not recognize the ID
 			p.log.Warn("upload is no longer available", "object", c.Object, "request_id", c.RequestID, "error", err)

@@ -61,7 +61,7 @@ func TestFailedBatchFailsLaterCommits(t *testing.T) {
 	for n, c := range calls {
 		o := await(t, c)
 		if !errs.Is(o.err, errs.Unavailable) ||
-			n > 0 && !strings.Contains(o.err.Error(), "was not saved, because it depends on an earlier change") {
+			n > 0 && !strings.Contains(o.err.Error(), "depends on an earlier change that could not be saved") {
 			t.Errorf("call %d: unexpected error %v", n+1, o.err)
 		}
 	}

@@ -90,16 +90,10 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 		return nil, err
 	}
 	o.dropVM() // the script may have cached old data
-	tx := &transaction{o: o}
-	tx.apply(c.State, c.Files)
 	if o.id.IsInstance() {
-		tx.followLifeCycle(&c)
+		l.followLifeCycle(&c)
 	}
-	p, err := o.submit(o.newPending(&c), &c)
-	if err != nil {
-		tx.undo()
-	}
-	return p, err
+	return o.submit(o.newPending(&c), &c)
 }
 
 func errNotReplica(name id.Object) error {
@@ -118,27 +112,6 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 		}
 	}
 	return out, nil
-}
-
-// apply applies another station's changes to the in-memory state. The file table must be loaded.
-func (tx *transaction) apply(state []storage.StateChange, files []storage.FileChange) {
-	for i := range state {
-		if c := &state[i]; c.Deleted {
-			tx.writeUnlimited(c.Key, nil)
-		} else {
-			tx.writeUnlimited(c.Key, c.Value)
-		}
-	}
-	t := tx.o.live.files
-	for i := range files {
-		c := &files[i]
-		tx.files.Touch(t, c.Name)
-		if c.Deleted {
-			t.Remove(c.Name)
-		} else {
-			t.Put(c.Name, file{File: c.File, upload: c.Upload})
-		}
-	}
 }
 
 // Reset empties an object's local replica so that the replica can be refilled from another station. The object keeps

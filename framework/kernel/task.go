@@ -81,9 +81,8 @@ func (t *task) awaitLoad() error {
 	if why == nil {
 		return load.err
 	}
-	e := errs.New(errs.Unavailable, codeLoading, "The object %q is still loading its data. Try again shortly.", t.object.id)
-	e.RetryAfter = 5 * time.Second
-	return e
+	return errs.New(errs.Unavailable, codeLoading, "The object %q is still loading its data. Try again shortly.", t.object.id).
+		WithRetryAfter(5 * time.Second)
 }
 
 const codeLoading = "object_loading"
@@ -189,9 +188,7 @@ const codeQueueTimeout = "queue_timeout"
 
 // queueTimeout returns the error for a task that spent its time waiting for other tasks. That is overload, not a failure of the script.
 func queueTimeout(message string) error {
-	e := errs.New(errs.Busy, codeQueueTimeout, "%s Try again later.", message)
-	e.RetryAfter = time.Second
-	return e
+	return errs.New(errs.Busy, codeQueueTimeout, "%s Try again later.", message).WithRetryAfter(time.Second)
 }
 
 // IsQueueTimeout reports whether err means that a task ran out of time while it waited for other tasks.

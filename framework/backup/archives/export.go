@@ -35,9 +35,8 @@ func (m *Manager) Export(ctx context.Context, object id.Object) (io.ReadCloser, 
 	select {
 	case m.exports <- struct{}{}:
 	default:
-		e := errs.New(errs.Busy, "", "The station is already running %d exports. Try again later.", MaxExports)
-		e.RetryAfter = time.Second
-		return nil, e
+		return nil, errs.New(errs.Busy, "", "The station is already running %d exports. Try again later.", MaxExports).
+			WithRetryAfter(time.Second)
 	}
 	release := sync.OnceFunc(func() { <-m.exports })
 	r, err := m.openArchive(ctx, object)

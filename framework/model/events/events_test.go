@@ -108,18 +108,6 @@ func TestIdleStream(t *testing.T) {
 	})
 }
 
-func TestRecordingIsBounded(t *testing.T) {
-	for size, kept := range map[int]int{1: 1000, MaxData - 1: 64} {
-		var r Recording
-		for range 1001 {
-			r.Add("chat", event("a", strings.Repeat("1", size)))
-		}
-		if len(r.Events) != kept || r.Omitted != 1001-kept {
-			t.Errorf("events of %d bytes: kept %d and omitted %d, want to keep %d", size, len(r.Events), r.Omitted, kept)
-		}
-	}
-}
-
 func TestQuota(t *testing.T) {
 	q := NewQuota(Limits{Total: 4, PerClient: 1})
 	ann, bob := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")

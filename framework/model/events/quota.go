@@ -75,10 +75,8 @@ func (q *Quota) add(client netip.Addr, visitor bool, n int) {
 }
 
 func tooMany(whose, cause string, limit int) error {
-	e := errs.New(errs.Busy, "listener_limit",
-		"Too many pages %sare receiving live updates (%s allows %d). Try again later.", whose, cause, limit)
-	e.RetryAfter = 5 * time.Second
-	return e
+	return errs.New(errs.Busy, "listener_limit",
+		"Too many pages %sare receiving live updates (%s allows %d). Try again later.", whose, cause, limit).WithRetryAfter(5 * time.Second)
 }
 
 // Open returns the number of open listeners.

@@ -20,17 +20,13 @@ const (
 
 // ErrPending is returned, before the script runs, for a call to an object with an unfinished migration. The kernel then waits for the
 // migration and requeues the call.
-var ErrPending = retryAfter(MaxWait,
-	errs.New(errs.Unavailable, "migrating", "The object is migrating its data. Nothing was changed. Try again shortly."))
+var ErrPending error = errs.New(errs.Unavailable, "migrating",
+	"The object is migrating its data. Nothing was changed. Try again shortly.").WithRetryAfter(MaxWait)
 
 // ErrFailed is returned for a call to an object whose migration failed. It omits the details because visitors can see it.
-var ErrFailed = retryAfter(10*time.Second, errs.New(errs.Unavailable, "migration_failed",
-	"The object is unavailable because a migration of its data has failed. Nothing was changed. See its log for details."))
-
-func retryAfter(d time.Duration, e *errs.Error) error {
-	e.RetryAfter = d
-	return e
-}
+var ErrFailed error = errs.New(errs.Unavailable, "migration_failed",
+	"The object is unavailable because a migration of its data has failed. Nothing was changed. See its log for details.").
+	WithRetryAfter(10 * time.Second)
 
 // Blocked reports whether err is ErrPending or ErrFailed.
 func Blocked(err error) bool { return errors.Is(err, ErrPending) || errors.Is(err, ErrFailed) }
