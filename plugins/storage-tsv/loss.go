@@ -206,9 +206,6 @@ func (s *Store) Losses(context.Context) (list []storage.Loss, err error) {
 	s.losses.mu.Lock()
 	defer s.losses.mu.Unlock()
 	for _, of := range s.unresolved("") {
-		if len(list) == storage.MaxPage {
-			break
-		}
 		since := time.Now()
 		var all []string
 		for _, l := range s.losses.byOwner[of] {
