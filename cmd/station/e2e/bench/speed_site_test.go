@@ -162,9 +162,16 @@ func (r *report) site(t *testing.T) {
 // compareServers loads the servers in random order, and returns one table cell per server.
 func (r *report) compareServers(t *testing.T, c siteCase, servers []siteServer) (cells string) {
 	rates := make([][]float64, len(servers))
-	for range *speedRuns {
+	rounds := *speedRuns
+	if c.peer == "base" && *speedBase != "" { // these targets leave less room than the noise of a few rounds
+		rounds = max(rounds, testenv.Size(1, 20))
+	}
+	for round := range rounds {
 		for _, i := range rand.Perm(len(servers)) {
 			s := servers[i]
+			if round >= *speedRuns && i > 0 && s.name != c.peer {
+				continue
+			}
 			load := s.traffic(c.request, c.connections)
 			load.unique = c.unique
 			m := r.run(t, benchCase{what: c.name + " on " + s.name, on: s.on, traffic: load, brief: true})
