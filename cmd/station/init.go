@@ -56,10 +56,10 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	left := writeOwn(stdout, dir, config.FileName, config.Starter(name), never)
+	settings := writeIfMissing(stdout, dir, config.FileName, config.Starter(name))
 	written := writeScripts(stdout, dir, cli.Is(cmd, "examples"))
 	agents := writeIfMissing(stdout, dir, agentsFile, agentsText)
-	if err := errors.Join(left, written, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore))); err != nil {
+	if err := errors.Join(settings, written, agents, writeIfMissing(stdout, dir, ".gitignore", []byte(gitignore))); err != nil {
 		return err
 	}
 	printNextSteps(stdout, dir)
