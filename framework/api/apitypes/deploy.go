@@ -96,7 +96,7 @@ type DeployChange struct {
 	After    uint64    `json:"version_after"`  // 0 if the source is pruned
 
 	// The remaining fields are set only in a plan.
-	Files      []string          `json:"files,omitzero"`      // update: paths of the script and embedded files that differ
+	Files      []string          `json:"files,omitzero"`      // create, update: paths of the script and embedded files that differ
 	Uses       []string          `json:"uses,omitzero"`       // paths of the changed modules that the object uses
 	Hosts      []string          `json:"hosts,omitzero"`      // the host names that the new version declares
 	Migrations []DeployMigration `json:"migrations,omitzero"` // pending migrations, in order; also for an unchanged object

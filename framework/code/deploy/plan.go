@@ -78,7 +78,7 @@ type Plan struct {
 type Item struct {
 	Change
 	*sources.Impact
-	Files []string // for an update, the paths of the script and embedded files that differ
+	Files []string // for Create and Update, the paths of the script and embedded files that are new or differ
 	Uses  []string // paths of the changed modules that the object uses
 	Hosts []string // host names that the new version declares
 }
@@ -341,7 +341,7 @@ var actions = map[sources.Action]Action{
 func newItem(s *sources.Step) Item {
 	item := Item{Change: Change{Object: s.Object, Path: s.Path, Action: actions[s.Action], Before: s.Before, After: s.Version}}
 	item.Impact = &s.Impact
-	if s.Action == sources.Update {
+	if s.Action == sources.Create || s.Action == sources.Update {
 		item.Files = differing(filesOf(s.Path, s.BeforeText), filesOf(s.Path, s.Text))
 	}
 	if s.Action == sources.Update || s.Action == sources.Relink {

@@ -66,7 +66,9 @@ func (s *Runner) printPlan(p *plan) {
 func (s *Runner) changeRow(c *apitypes.DeployChange) row {
 	r := row{action: c.Action, path: s.Project.local(c.Path)}
 	embedded := slices.DeleteFunc(slices.Clone(c.Files), func(path string) bool { return path == c.Path })
-	if len(embedded) > 0 {
+	if len(embedded) > 0 && c.Action == apitypes.DeployCreate {
+		r.notes = append(r.notes, "embeds "+summarize(embedded))
+	} else if len(embedded) > 0 {
 		r.notes = append(r.notes, "changes "+summarize(embedded))
 	}
 	if c.Action == apitypes.DeployUpdate && len(c.Files) == 0 && len(c.Hosts) > 0 {
