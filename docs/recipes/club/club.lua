@@ -91,11 +91,13 @@ web.route("POST /import", { access = { "treasurer" } }, function(_, call)
   files.delete("import.csv")
   if not rows then
     fail(422, "bad_csv", "The file isn't valid CSV: " .. problem .. ".")
+  elseif rows[1] and not (rows[1].name and rows[1].email and rows[1].fee) then
+    fail(422, "bad_columns", "The first row must contain the column names name, email and fee, in lowercase.")
   end
 
   local batch, seen = {}, {}
   for i, row in ipairs(rows) do
-    local name, email, fee = utf8.sub(row.name or "", 1, 80), (row.email or ""):lower(), row.fee or ""
+    local name, email, fee = utf8.sub(row.name, 1, 80), row.email:lower(), row.fee
     if not is_member(name, email, fee) then
       fail(422, "bad_row", "Row " .. i + 1 .. " needs a name, a valid email address and a fee such as 24.50.")
     end
@@ -172,9 +174,10 @@ local function log_in(email, role)
   end
 end
 
-local function import(lines)
+local function import(lines, header)
+  local content = (header or "name,email,fee") .. "\n" .. lines
   local treasurer = log_in("tess@example.org", "treasurer")
-  local response = treasurer("POST /import", { file = { filename = "members.csv", content = "name,email,fee\n" .. lines } })
+  local response = treasurer("POST /import", { file = { filename = "members.csv", content = content } })
   test.advance(0)
   return response
 end
@@ -187,6 +190,7 @@ function test_imports_all_rows_or_none()
 end
 
 function test_rejects_bad_rows()
+  assert(import("Ada Byron,ada@example.org,24.50\n", "Name,Email,Fee").json.code == "bad_columns")
   for _, email in ipairs{ "ada@example.org.", "ada@example..org", "ada.@example.org", ".ada@example.org" } do
     assert(import("Ada Byron," .. email .. ",24.50\n").json.code == "bad_row", email)
   end
