@@ -390,6 +390,7 @@ func TestOwnHostName(t *testing.T) {
 	if got := s.do("PUT", "/api/objects/new/source", claim); got.StatusCode != 422 || !strings.Contains(got.body, "own host name") {
 		t.Errorf("claiming the domain: got %d %s", got.StatusCode, got.body)
 	}
+	s.do("POST", "/api/objects/new/test", claim).wantStatus(t, 422)
 }
 
 // TestStoredTokens checks that tokens survive a crash, that only their hashes are stored, and that no request or script can access the

@@ -44,6 +44,9 @@ func (r *Runner) Draft(ctx context.Context, p Publication) (Served, error) {
 	draft.Script = r.drafted(at.path, source)
 	maps.Copy(draft.Script.modules, modules)
 	names, err := draft.Script.check()
+	if err == nil {
+		err = r.m.checkDomain(draft.Script, names)
+	}
 	if err != nil {
 		return Served{}, err
 	}
