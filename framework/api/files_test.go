@@ -202,6 +202,7 @@ func TestFileResponses(t *testing.T) {
 		"if range":         {"GET", []string{"Range: bytes=0-3", "If-Range: " + etag}, 206, "0123", nil},
 		"if another range": {"GET", []string{"Range: bytes=0-3", `If-Range: "x"`}, 200, "0123456789", nil},
 		"since":            {"GET", []string{"If-Modified-Since: " + modified}, 304, "", nil},
+		"restored":         {"GET", []string{"If-Modified-Since: Fri, 01 Jan 2100 00:00:00 GMT"}, 200, "0123456789", nil},
 		"if match":         {"GET", []string{"If-Match: " + etag}, 200, "0123456789", nil},
 		"POST": {"POST", []string{"Range: bytes=0-3", "If-None-Match: *"}, 200, "0123456789", map[string]string{
 			"Content-Length": "10",
