@@ -191,7 +191,7 @@ func (a *Admin) originalOf(ctx context.Context, object id.Object) (id.Object, er
 	page, err := a.Store.State(ctx, storage.StateQuery{Object: object, Prefix: keyspace.Original, Limit: 1})
 	for _, row := range page.Items {
 		original := id.Object(bytes.Trim(row.Value, `"`))
-		if a.InService(original) == nil {
+		if exists, err := a.Queue.Kernel.Exists(ctx, original); exists || err != nil { // if in doubt, the copy stays paused
 			return original, nil
 		}
 	}
