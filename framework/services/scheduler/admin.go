@@ -117,8 +117,13 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 	if err != nil {
 		return l, err
 	}
+	record, err := storage.FirstKey(ctx, a.Store.State, storage.StateQuery{Object: object, Prefix: keyspace.Instance})
+	if err != nil {
+		return l, err
+	}
+	created := instance.Parse(record.Value).Created // earlier runs belong to the name's previous owner
 	running, ended := a.Scheduler.Runs(object)
-	l.Ended = ended
+	l.Ended = slices.DeleteFunc(ended, func(r JobRun) bool { return r.Started.Before(created) })
 	for i := range l.Jobs {
 		j := &l.Jobs[i]
 		j.Queued = lengths[j.Name]
