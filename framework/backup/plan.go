@@ -52,6 +52,9 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 		r.plan.Objects = append(r.plan.Objects, p)
 	}
 	r.plan.Objects = append(r.plan.Objects, deletions...)
+	if err := r.checkMax(ctx); err != nil {
+		return err
+	}
 	if i := slices.IndexFunc(r.plan.Objects, isReplaced); i >= 0 && !r.Replace && !r.DryRun {
 		return errs.New(errs.Conflict, "object_exists",
 			"The object %q already exists, so nothing was restored. Confirm that existing objects may be replaced.", r.plan.Objects[i].ID)

@@ -114,6 +114,34 @@ func (r *restore) checkNewName(ctx context.Context, item Item, target id.Object)
 	return r.Sources.Instances.CheckName(ctx, target, p)
 }
 
+// checkMax refuses copies that would exceed `object.instances.max`. The limit does not block a repair or the renaming of old IDs.
+func (r *restore) checkMax(ctx context.Context) error {
+	type group struct{ script, tenant id.Object }
+	copies := map[group]int{}
+	for i, item := range r.items {
+		p := r.plan.Objects[i]
+		if p.ID.IsInstance() && p.ID != item.ID && !p.Replaced && !p.Deleted && !instance.IsOldID(item.ID) {
+			tenant, _ := p.ID.Tenant()
+			copies[group{p.ID.Script(), tenant}]++
+		}
+	}
+	for g, n := range copies {
+		policy, _ := r.Sources.Instances.Policy(g.script) // a script that does not load has no limit
+		if policy == nil || r.Force {
+			continue
+		}
+		existing, err := r.Sources.Instances.Mounted(ctx, g.tenant, g.script)
+		if err != nil {
+			return err
+		}
+		if int64(len(existing)+n) > policy.Max {
+			return errs.New(errs.Conflict, "instance_limit", "Nothing was restored, because the script %q would exceed its limit of %s. "+
+				"Raise `object.instances.max`, or pass --force.", g.script, textutil.Count(policy.Max, "instance"))
+		}
+	}
+	return nil
+}
+
 // checkOwner refuses to restore a tenant under a name that another tenant has or has retired, whose tokens would still apply.
 func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) error {
 	if r.Force || !r.mayBeTenant(item) {
