@@ -115,7 +115,12 @@ func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (d
 		if d.Life != "" && d.Life != r.Life {
 			return nil
 		}
-		done = Deleted{Existed: exists || tx.CheckIntact() != nil, Tenant: r.Tenants} // the record may be lost
+		lost := !exists && tx.CheckIntact() != nil
+		if p, _ := m.Policy(name.Script()); lost && p != nil { // Maintain has reported a script that does not load
+			r.Settings = p.Settings
+			tx.SetReserved(keyspace.Instance, r.Value())
+		}
+		done = Deleted{Existed: exists || lost, Tenant: r.Tenants}
 		if d.Release && isTaken(tx) {
 			done.Tenant = true
 			if token := m.releaseUnlessGranted(tx, name); token != "" {
