@@ -139,6 +139,29 @@ func TestRestoreLosesNoWrite(t *testing.T) {
 	}
 }
 
+const mountingTeam = `object.instances = { max = 9, create = "setup" } object.mounts = { ["/rooms"] = "room" } function setup() end`
+
+// TestNoDeletionDuringARestore deletes the restored object, or one that the restored object depends on.
+func TestNoDeletionDuringARestore(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "team.lua", mountingTeam, "room.lua", "object.instances = { max = 9 } "+backedUpCounter)
+	s.do("POST", "/api/objects/team:ada/create", "")
+	s.do("POST", "/objects/room:team.ada.a", "").wantStatus(t, 200)
+	file := s.do("GET", "/api/backup", "").body
+	for deleted, o := range map[string]backup.RestoreOptions{"a": {Only: "a"}, "team:ada": {Only: "room:*"}, "room": {Only: "room:*"}} {
+		var got response
+		o.Replace = true
+		o.Progress = func(p backup.Progress) {
+			if p.Saving && p.Done == 1 {
+				got = s.do("DELETE", "/api/objects/"+deleted, "")
+			}
+		}
+		_, err := s.parts.Backups.Restore(t.Context(), strings.NewReader(file), o)
+		must(t, err)
+		got.wantError(t, 503, "restoring")
+	}
+	s.do("DELETE", "/api/objects/team:ada", "").wantStatus(t, 200)
+}
+
 // TestQueriesWorkDuringARestore checks that a frozen index is not mistaken for one that has lost rows.
 func TestQueriesWorkDuringARestore(t *testing.T) {
 	s := open(t, "c.lua", `object.instances = { max = 9, index = "n" } function POST() state.set("n", { a = 1 }) end`)

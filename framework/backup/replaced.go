@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -34,7 +35,16 @@ func (m *Manager) freezeHere(ctx context.Context, from id.Station, objects []id.
 // freeze freezes the restore's objects on all active stations until ctx is done, and keeps r.frozen up to date. A station that is late,
 // or whose freeze has ended, is not asked again: it may have accepted a write that the restore has not saved.
 func (r *restore) freeze(ctx context.Context) {
-	objects := slices.Collect(maps.Keys(r.targets))
+	names := maps.Clone(r.targets)
+	for object := range r.targets { // see instances.Manager.CheckNotRestoring
+		if object.IsInstance() {
+			names[id.Object(instance.All(object.Script()))] = true
+		}
+		if tenant, mounted := object.Tenant(); mounted {
+			names[id.Object(instance.MountedPrefix(object.Script(), tenant)+"*")] = true
+		}
+	}
+	objects := slices.Collect(maps.Keys(names))
 	rpc.Gather(append(r.Cluster.ActivePeers(), r.Station), func(station id.Station) (struct{}, bool) {
 		request, end := context.WithCancel(ctx)
 		confirmed := make(chan struct{}, 1)

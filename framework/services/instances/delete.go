@@ -1,6 +1,7 @@
 package instances
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"time"
@@ -108,10 +109,10 @@ func (m *Manager) ApplyDeletion(ctx context.Context, name id.Object, value []byt
 
 func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (done Deleted, err error) {
 	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
-		if err := m.Kernel.CheckNotFrozen(name); err != nil { // the restore would bring the instance back
+		r, exists := tx.Instance()
+		if err := m.CheckNotRestoring(name, r.Mounts...); err != nil {
 			return err
 		}
-		r, exists := tx.Instance()
 		if d.Life != "" && d.Life != r.Life {
 			return nil
 		}
@@ -135,6 +136,16 @@ func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (d
 		return nil
 	})
 	return done, err
+}
+
+// CheckNotRestoring returns errs.Unavailable if an object must not be deleted, because a running restore would bring back the object, its
+// instances or its mounted instances. The restore announces instances by also freezing their wildcards.
+func (m *Manager) CheckNotRestoring(object id.Object, mounts ...id.Object) error {
+	err := cmp.Or(m.Kernel.CheckNotFrozen(object), m.Kernel.CheckNotFrozen(id.Object(instance.All(object))))
+	for _, script := range mounts {
+		err = cmp.Or(err, m.Kernel.CheckNotFrozen(id.Object(instance.MountedPrefix(script, object)+"*")))
+	}
+	return err
 }
 
 // isTaken reports whether a transaction's object is a tenant or a retired name.
