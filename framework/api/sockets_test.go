@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/transport"
@@ -63,6 +64,26 @@ func TestRefusedListenerLeaves(t *testing.T) {
 	s.Handler.(*frontend).Listeners = events.NewQuota(events.Limits{})
 	s.do("GET", "/objects/room", "").wantError(t, 429, "listener_limit")
 	s.do("PUT", "/objects/room", "").want(t, 200, "0 present, 1 left")
+}
+
+// TestRestoreSkipsCloseFunctions restores a tenant while two absent rooms have sockets. Only one of the rooms is in the backup.
+func TestRestoreSkipsCloseFunctions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "team.lua", mountingTeam, "room.lua", "object.instances = { max = 9 } "+socketScript+" PATCH = left")
+		s.do("POST", "/api/objects/team:ada/create", "")
+		s.do("PATCH", "/objects/room:team.ada.deleted", "").wantStatus(t, 204)
+		file := s.do("GET", "/api/backup", "").body
+		s.do("DELETE", "/api/objects/room:team.ada.deleted", "").wantStatus(t, 200)
+		for _, room := range []string{"deleted", "unwritten"} {
+			s.follow(t, "/objects/room:team.ada."+room, "Upgrade: websocket").want(event{name: "start", data: "null"})
+		}
+		o := backup.RestoreOptions{Only: "team:ada", Replace: true}
+		_, err := s.parts.Backups.Restore(t.Context(), strings.NewReader(file), o)
+		must(t, err)
+		time.Sleep(closeAttempts * time.Second)
+		s.do("PUT", "/objects/room:team.ada.deleted", "").want(t, 200, "0 present, 1 left")
+		s.do("PUT", "/objects/room:team.ada.unwritten", "").want(t, 200, "0 present, 0 left")
+	})
 }
 
 func TestSocketMessageRate(t *testing.T) {

@@ -135,6 +135,11 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	if err != nil {
 		return done, err
 	}
+	if e.restore.Replace {
+		resetting, cancel := context.WithTimeout(ctx, sources.RetryTime)
+		m.code.Instances.ResetMounted(resetting, e.object)
+		cancel()
+	}
 	m.code.Kernel.Thaw(e.object)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sources.RetryTime)
 	defer cancel()

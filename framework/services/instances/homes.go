@@ -35,6 +35,7 @@ type routes struct {
 	indexValue rpc.Func[id.Object, none, []byte]
 	upgrade    rpc.Action[id.Object, upgradeRequest]
 	erase      rpc.Action[id.Object, instance.Selector]
+	reset      rpc.Action[id.Object, none]
 	purge      rpc.Action[id.Object, none]
 
 	// At the script's home:
@@ -42,6 +43,7 @@ type routes struct {
 	state          rpc.Func[id.Object, storage.StateQuery, storage.StatePage]
 	count          rpc.Func[id.Object, id.Object, int64]
 	unmount        rpc.Action[id.Object, mount]
+	resetMount     rpc.Action[id.Object, mount]
 	reindex        rpc.Action[id.Object, id.Object]
 	awaitCreations rpc.Action[id.Object, none]
 	recount        rpc.Action[id.Object, none]
@@ -65,11 +67,13 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		indexValue:     rpc.Register(shards, "/instance/value", m.indexValue),
 		upgrade:        rpc.RegisterAction(shards, "/instance/upgrade", m.upgradeHere),
 		erase:          rpc.RegisterAction(peers, "/instance/erase", m.erase),
+		reset:          rpc.RegisterAction(shards, "/instance/reset", m.resetIfAbsent),
 		purge:          rpc.RegisterAction(shards, "/instance/purge", m.purge),
 		objects:        registerRead(replicas, "/script/objects", m.Store.Objects),
 		state:          registerRead(replicas, "/script/state", m.Store.State),
 		count:          registerRead(replicas, "/script/count", m.Store.Instances),
 		unmount:        rpc.RegisterAction(peers, "/script/unmount", m.unmount),
+		resetMount:     rpc.RegisterAction(replicas, "/script/reset", m.resetMount),
 		reindex:        rpc.RegisterAction(shards, "/script/reindex", m.reindex),
 		awaitCreations: rpc.RegisterAction(shards, "/script/creations", m.awaitCreations),
 		recount:        rpc.RegisterAction(shards, "/script/recount", m.recount),

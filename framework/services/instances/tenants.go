@@ -94,6 +94,35 @@ func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.
 	})
 }
 
+// ResetMounted discards the listeners and VMs of a restored tenant's mounted instances that were never written. Otherwise, their close
+// functions could create them. It only logs a failure, which must not stop the restore.
+func (m *Manager) ResetMounted(ctx context.Context, tenant id.Object) {
+	r, err := m.RecordOf(ctx, tenant)
+	for _, script := range r.Mounts {
+		err = cmp.Or(err, m.at.resetMount(ctx, script, mount{Tenant: tenant, Script: script}))
+	}
+	if err != nil {
+		m.Log.Warn("cannot disconnect the listeners of a restored tenant's mounts", "object", tenant, "error", err)
+	}
+}
+
+func (m *Manager) resetMount(ctx context.Context, _ id.Object, t mount) error {
+	names, err := m.loaded(ctx, t)
+	for _, name := range names {
+		err = cmp.Or(err, m.at.reset(ctx, name, none{}))
+	}
+	return err
+}
+
+func (m *Manager) resetIfAbsent(ctx context.Context, name id.Object, _ none) error {
+	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		if _, exists := tx.Instance(); !exists && tx.CheckIntact() == nil {
+			tx.DeleteInstance()
+		}
+		return nil
+	})
+}
+
 // CheckNoOldIDs returns errs.Conflict if a tenant may have mounted instances with IDs of version 0.1, which its own ID does not select.
 // Those are not recent, so it reads this station's storage.
 func (m *Manager) CheckNoOldIDs(ctx context.Context, tenant id.Object) error {
