@@ -126,11 +126,13 @@ func (m *Manager) resetIfAbsent(ctx context.Context, name id.Object, _ none) err
 // CheckNoOldIDs returns errs.Conflict if a tenant may have mounted instances with IDs of version 0.1, which its own ID does not select.
 // Those are not recent, so it reads this station's storage.
 func (m *Manager) CheckNoOldIDs(ctx context.Context, tenant id.Object) error {
-	p, _ := m.Policy(tenant.Script()) // health still names them
-	if p == nil {
-		return nil
+	var mounts []id.Object
+	if p, _ := m.Policy(tenant.Script()); p != nil {
+		mounts = p.Mounts
+	} else if r, err := m.RecordOf(ctx, tenant); err == nil { // a damaged tenant must remain deletable
+		mounts = r.Mounts
 	}
-	for _, script := range p.Mounts {
+	for _, script := range mounts {
 		prefix := instance.Prefix(script) + tenant.Name() + instance.Separator
 		err := eachStored(ctx, m.Store, prefix, func(info storage.ObjectInfo) error {
 			if instance.IsOldID(info.Object) && instance.Exists(info) {
