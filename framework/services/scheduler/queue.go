@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
@@ -78,7 +79,8 @@ func (q Queue) firstDue(ctx context.Context, object id.Object, limit int) (due [
 			return err
 		}
 		var damaged []string
-		due, damaged = dueIn(tx.Jobs(), q.Kernel.Now(), limit, inService)
+		// An old ID is renamed through a backup, so a job that ran now could run again under the new ID.
+		due, damaged = dueIn(tx.Jobs(), q.Kernel.Now(), limit, inService && !instance.IsOldID(object))
 		for _, key := range damaged {
 			if err := removeDamaged(tx, key); err != nil {
 				return err
