@@ -248,6 +248,9 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 	if p.Deleted && r.Only == instance.Selector(item.ID) && !r.backup.Replaced {
 		return p, errs.New(errs.NotFound, "", "The instance %q had been deleted before this backup. Restore an older backup.", item.ID)
 	}
+	if _, err := id.ParseObject(string(p.ID)); err != nil { // renaming can make an ID too long
+		return p, err
+	}
 	p.Replaced, err = r.Sources.Inventory.Exists(ctx, p.ID)
 	if err != nil {
 		return p, err

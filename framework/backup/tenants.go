@@ -96,9 +96,6 @@ func (r *restore) checkNewName(ctx context.Context, item Item, target id.Object)
 	if target == item.ID {
 		return nil
 	}
-	if _, err := id.ParseObject(string(target)); err != nil {
-		return err
-	}
 	e := r.exportOf(item.ID)
 	if e.Index {
 		return errs.New(errs.Invalid, "bad_parameter", "%q has instances, so it cannot become one. Select \"%[1]s:NAME\" instead.", item.ID)
