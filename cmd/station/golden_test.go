@@ -21,10 +21,12 @@ func readGolden(t *testing.T, archive string, env func(*testing.T) []string) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no release has the archive %q (%v)", archive, err)
 	}
-	conditions := map[string]bool{"standalone": false, "member": false, "backup": false, "export": false, "postgres": false}
-	conditions[archive] = true
 	for _, file := range files {
-		t.Run(filepath.Base(filepath.Dir(file)), func(t *testing.T) {
+		release := filepath.Base(filepath.Dir(file))
+		conditions := map[string]bool{"standalone": false, "member": false, "backup": false, "export": false, "postgres": false}
+		conditions[archive] = true
+		conditions["0.1.0"] = release == "0.1.0"
+		t.Run(release, func(t *testing.T) {
 			path, err := filepath.Abs(file)
 			if err != nil {
 				t.Fatal(err)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: make.sh RELEASE STATION
-# Uses the binary STATION to write one of every kind of stored data to the folder RELEASE, such as 0.1.0, which read.txtar reads back.
-# Never run it for a release that has been published. It needs curl and PostgreSQL.
+# Uses the binary STATION to write one of every kind of stored data to the folder RELEASE, such as 0.2.0, which read.txtar reads back.
+# Never run it for a release that has been published. It needs curl, Python, PostgreSQL, and the ports 17001 to 17003.
 #
 # Nothing in the archives may depend on the date on which a test reads them.
 set -euo pipefail
@@ -11,13 +11,12 @@ release=$golden/$1
 station=$(realpath "$2")
 work=$(mktemp -d)
 out=$work/release
-pid=
 PATH=$PATH:$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1)
 
 # PostgreSQL refuses to run as root.
 unprivileged() { if [ "$(id -u)" = 0 ]; then setpriv --reuid nobody "$@"; else "$@"; fi; }
 cleanup() {
-  [ -z "$pid" ] || kill -9 "$pid"
+  jobs -pr | xargs -r kill -9
   [ ! -e "$work/pg/data/postmaster.pid" ] || unprivileged pg_ctl stop -s -D "$work/pg/data" -m immediate
   rm -rf "$work"
 }
@@ -25,31 +24,53 @@ trap cleanup EXIT
 
 station() { "$station" "$@"; }
 await() {
-  for _ in $(seq 600); do
+  local deadline=$((SECONDS + 120))
+  while [ $SECONDS -lt $deadline ]; do
     eval "$1" >/dev/null 2>&1 && return
-    sleep 0.1
+    sleep 0.2
   done
   echo "timed out: $1" >&2
   exit 1
 }
+# serve starts a station in the current folder. halt and crash end it.
 serve() {
-  rm -f "$work/output"
-  "$station" serve --listen 127.0.0.1:0 >"$work/output" &
-  pid=$!
-  await 'grep "is ready" "$work/output"'
+  "$station" serve --listen 127.0.0.1:0 "$@" &
+  echo $! >pid
+  await 'station plugin ls'
 }
-halt() { kill -INT "$pid"; wait "$pid"; pid=; }
+ready() { await 'curl -fsS "$(cat data/address)/health/ready"'; }
+halt() { kill -INT "$(cat pid)"; wait "$(cat pid)"; }
+crash() {
+  processes="$(cat pid) $(pgrep -P "$(cat pid)")"
+  kill -STOP $processes
+  kill -9 $processes
+  wait "$(cat pid)" || true
+}
+# peer runs a command in the folder of station N. member starts station N.
+peer() { mkdir -p "../station$1/scripts"; cd "../station$1"; "${@:2}"; cd ../standalone; }
+member() {
+  cp ../project/station.hcl .
+  serve --station-id "station$1" --cluster-listen "127.0.0.1:1700$1" --join 127.0.0.1:17001 --join-token "$join_token"
+}
 call() { curl -fsS -X "$1" -H 'Content-Type: application/json' -d "{\"name\":\"${3-}\"}" "$(cat data/address)/objects/$2"; }
 deploy() { (cd "$work/project" && station deploy --url "$(cat "$OLDPWD/data/address")" --yes --message "$1"); }
-pack() { tar -czf "$out/$1.tar.gz" --exclude ballast --owner 0 --group 0 "${@:2}"; }
-# reimport replaces an object with an export, which pauses its jobs.
-reimport() { station rm --yes "$1"; station import "$2" --as "$1"; }
+pack() { tar -czf "$out/$1.tar.gz" --exclude ballast --exclude replaced --owner 0 --group 0 "${@:2}"; }
+# recreate replaces an object with a backup, which pauses its jobs.
+recreate() { station rm --yes "$1"; station restore "$1" --from "$2"; }
+open_request() { call POST agent "http://$STATION_OUTGOING/"; await 'station jobs ls agent | grep ^open'; }
+
+python3 "$golden/outside.py" >"$work/ports" &
+await '[ -s "$work/ports" ]'
+read -r dns_port http_port <"$work/ports"
+export STATION_OUTGOING=127.0.0.1:$http_port
 
 mkdir -p "$out" "$work/standalone/scripts"
 cp -R "$golden/project" "$work"
 cd "$work/standalone"
-cp ../project/station.hcl .
+sed "s/127.0.0.1:1/127.0.0.1:$dns_port/" ../project/station.hcl >station.hcl
 serve
+ready
+cp ../project/station.hcl . # only this first run has a name server
 
 sed -i 's/version two/version one/' ../project/scripts/shop.lua
 deploy 'first release'
@@ -67,16 +88,24 @@ call POST cart:b bob
 call POST cart:gone eve
 station rm --yes cart:gone
 await 'call GET cart:a | grep "\"indexed\":2"'
+call POST vault secret
+
+# A tenant with a mounted instance and a verified domain, and a retired name.
+station create team:ada '{"domain": "boards.example"}'
+call POST room:team.ada.lobby tea
+await 'call GET team:ada && grep boards.example data/domains.json'
+station create team:eve
+station rm --yes team:eve
 
 # Leave two messages in a paused queue. The ledger has a receipt for the first.
 call PUT till
-station export till ../empty.tar
-reimport till ../empty.tar
+station backup create till --to ../empty.tar
+recreate till ../empty.tar
 call POST till first
-station export till ../queued.tar
+station backup create till --to ../queued.tar
 station jobs resume till
 await 'call GET ledger | grep first'
-reimport till ../queued.tar
+recreate till ../queued.tar
 call POST till second
 halt
 
@@ -86,43 +115,61 @@ sed -i -E '/^\\x00~\\x00receipt/ s/"[0-9]{4}-..-..(.*)\t[0-9a-f]{8}$/"2099-01-01
 [ "$(cat data/state/till/*.tsv | grep -c '"sent":"2099')" = 2 ]
 grep -q 'receipt.*"2099' data/state/ledger/state.tsv
 serve
-station export till ../postdated.tar
-reimport till ../postdated.tar # so that the station writes the edited file again
+ready
+station backup create till --to ../postdated.tar
+recreate till ../postdated.tar # so that the station writes the edited file again
+call PATCH till "http://$STATION_OUTGOING/" # a long request that waits
 halt
 
 # A standalone station, killed with its last changes only in the journal.
 cp -R data ../synced
 serve
-processes="$pid $(pgrep -P "$pid")"
+ready
+open_request
 call POST shop warm
 call POST shop eve
 call DELETE shop
-kill -STOP $processes
-kill -9 $processes
-pid=
+crash
 grep -q 'of eve' data/journal/*.tsv
 cp -R ../synced/logs ../synced/state data # lose the writes that were not synced, as a power failure would
 pack standalone station.hcl data token.txt
 
-# A backup and an export of that station.
+# Backups of that station: a whole one, one of a tenant, and the one that reverses a restore of that tenant as a copy.
 serve
-station backup create backup.tar
-station export shop shop.tar
-pack backup station.hcl backup.tar
-pack export station.hcl shop.tar
+ready
+open_request
+station backup create --to backup.tar
+station backup create team:ada --to tenant.tar
+rm -rf data/replaced
+station restore --from tenant.tar --as team:ida
+cp data/replaced/*.tar replaced.tar
+station restore --from replaced.tar --yes
+pack backup station.hcl backup.tar tenant.tar replaced.tar
+recreate agent backup.tar
 
-# The same station as a cluster member, with a tombstone and a conflict.
-station cluster init --cluster-listen 127.0.0.1:0
+# The same station as a cluster member. It takes a write while its peers are down, which becomes a conflict.
+station cluster init --cluster-listen 127.0.0.1:17001
+await 'call POST notes first'
+join_token=$(station cluster token)
+for n in 2 3; do peer $n member $n; peer $n ready; done
+await '[ "$(station cluster members -o json | grep -o "is_voter.: *true" | wc -l)" = 3 ]'
+for n in 2 3; do await "station state get notes@station$n last"; done
+for n in 2 3; do await "station cluster drain station$n"; done # keeps all objects on station1
+for n in 2 3; do peer $n crash; done
 await 'call POST notes lost'
-station export notes conflict.tar # a conflict is stored as an export
-call POST notes kept
+crash
+for n in 2 3; do peer $n member $n; done
+peer 2 await 'station cluster drain --undo && call POST notes kept'
+serve --cluster-listen 127.0.0.1:17001
+await 'station cluster conflicts ls | grep ^notes'
+for n in 2 3; do await "station cluster drain station$n && station cluster remove station$n"; peer $n halt; done
+
+# The remaining member also gets a tombstone.
 call POST cart:gone eve
 station rm --yes cart:gone
 await 'call GET cart:a | grep "\"indexed\":2"'
 station cluster token >join-token.txt
 halt
-mkdir -p data/cluster/conflicts
-mv conflict.tar data/cluster/conflicts/notes.station3.1-4-6b2f2b3c012257.tar
 pack member station.hcl data token.txt join-token.txt
 
 # The same data on PostgreSQL.
@@ -135,7 +182,8 @@ unprivileged pg_ctl start -s -D ../pg/data -l ../pg/log -o "-c listen_addresses=
 export STATION_STORAGE_URL="postgres://station@/postgres?host=$work/pg"
 printf '\nlease_seconds = 3600\nstorage "postgres" {}\n' | cat ../project/station.hcl - >station.hcl
 serve
-station backup restore --yes ../standalone/backup.tar
+ready
+station restore --yes --from ../standalone/backup.tar
 station jobs resume shop
 station token create reader --can read >token.txt
 halt
