@@ -84,7 +84,7 @@ func TestForeignFolder(t *testing.T) {
 	if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), string(testStation)) || !strings.Contains(err.Error(), "other") {
 		t.Errorf("got %v, want errs.Invalid that names both stations", err)
 	}
-	for _, format := range []string{"4", "6"} {
+	for _, format := range []string{"4", "7"} {
 		f.write("station.tsv", []byte("name\tvalue\tcrc\nformat\t"+format+"\n"))
 		err = New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), f.config)
 		if !errs.Is(err, errs.Invalid) {

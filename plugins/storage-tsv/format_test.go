@@ -32,6 +32,9 @@ func TestFormat5(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if text, err := os.ReadFile(filepath.Join(f.config.DataDir, stationFile)); !strings.Contains(string(text), "format\t6\t") {
+		t.Errorf("version 0.1.0 would still open the folder: %s, %v", text, err)
+	}
 }
 
 func dueOf(t *testing.T, s *Store) map[id.Object]uint64 {

@@ -20,12 +20,13 @@ const (
 	stationFile   = "station.tsv"
 	stationHeader = "name\tvalue\tcrc\n"
 	objectsFile   = "objects.tsv"
-	formatVersion = 5 // formats 1 to 4 were never released
+	formatVersion = 6
+	format010     = 5 // has the same layout, but version 0.1.0 would discard newer kinds of jobs as damaged
 )
 
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
 
-// checkFormat refuses a folder in another format. It runs before the folder is locked and repairs nothing, so that a refused folder
+// checkFormat refuses a folder in an unsupported format. It runs before the folder is locked and repairs nothing, so that a refused folder
 // stays exactly as it was.
 func (s *Store) checkFormat() error {
 	content, err := vfs.ReadAll(s.fs, stationFile)
@@ -37,7 +38,7 @@ func (s *Store) checkFormat() error {
 		if text.Split(line, cols) == text.Damaged || string(cols[0]) != "format" {
 			continue
 		}
-		if format, ok := text.ParseNumber(cols[1]); ok {
+		if format, ok := text.ParseNumber(cols[1]); ok && format != format010 {
 			return storage.CheckFormat("data folder "+s.dir, format, formatVersion)
 		}
 	}

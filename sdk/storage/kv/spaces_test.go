@@ -368,11 +368,15 @@ func TestForeignDatabase(t *testing.T) {
 	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "station backup") {
 		t.Errorf("older format: got %v, want errs.Invalid", err)
 	}
-	if had := format("8"); string(had) != "4" {
+	if had := format("9"); string(had) != "4" {
 		t.Errorf("the rejected database has format %s, want it to still be 4", had)
 	}
-	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 8") {
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "uses format 9") {
 		t.Errorf("newer format: got %v, want errs.Invalid", err)
+	}
+	format("7")
+	if err := configure(plugin.Config{Station: station}); err != nil || string(format("8")) != "8" {
+		t.Errorf("a database of version 0.1.0 did not get the current format: %v", err)
 	}
 }
 
