@@ -15,6 +15,7 @@ const editorScript = teamScript + `
 local admin, login = require "station.admin", require "station.login"
 admin.collection("news", { fields = { "picture" }, rules = { picture = { format = "image" } } })
 route("PUT /ann", function(_, call) login.add("ann", nil, "admin") login.enter(call, "ann") end)
+route("PUT /token", function() return login.issue("ann") end)
 route("GET /first", function() return state.list{ prefix = "news:" }[1].value.picture end)`
 
 // TestEditorOnDomain uses a tenant's editor on the tenant's own domain, and checks that a picture follows its entry through repairs.
@@ -44,6 +45,11 @@ func TestEditorOnDomain(t *testing.T) {
 	send("POST", "bob.teams.example.com", "/admin/news/new", form, ann, http.StatusUnauthorized)
 	list := send("POST", "acme.com", "/admin/news/new", form, ann, http.StatusSeeOther).Header.Get("Location")
 	send("GET", "acme.com", list, "", ann, http.StatusOK)
+	token := map[string]string{"Authorization": "Bearer " + send("PUT", "acme.com", "/token", "", nil, http.StatusOK).Body}
+	for _, session := range []map[string]string{ann, token} {
+		send("GET", "ACME.com", list, "", session, http.StatusOK)
+		send("GET", "ada.teams.example.com", list, "", session, http.StatusUnauthorized)
+	}
 	ann["Origin"] = "http://evil.example"
 	send("POST", "acme.com", "/admin/news/new", form, ann, http.StatusUnauthorized)
 
