@@ -2,12 +2,10 @@ package api
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
 	"net/http"
-	"path"
 	"strings"
 	"time"
 
@@ -33,11 +31,8 @@ func describesBody(f model.Field) bool {
 
 // rerun implements readset.InvokeFunc.
 func (x invoker) rerun(ctx context.Context, c model.Call) (_ model.Result, err error) {
-	if site := x.Guard.Absent; site != "" { // a guard's listener would notice a new version of its site
-		mounts, guarded, err := x.sites.Mounts(ctx, site)
-		if err != nil || guarded || mounts[path.Dir(c.Mount)] != c.Object.Script() {
-			return model.Result{}, cmp.Or(err, context.Canceled)
-		}
+	if x.Guard.Absent != "" && !x.stillUnguarded(ctx, x.sites) {
+		return model.Result{}, context.Canceled
 	}
 	c.Header = x.headers()
 	c.Query, err = parseFields(c.RawQuery, "query")

@@ -38,6 +38,9 @@ type Served struct {
 	uses   []storage.Use
 
 	unreadable error // why storage cannot provide the newest version; if set, Version is 0
+
+	Lifetime context.Context // done once the Index has replaced or dropped this entry
+	end      context.CancelFunc
 }
 
 // Lookup returns an object in service, or a module. It returns errs.NotFound if neither exists, and errs.Invalid for a
@@ -259,15 +262,20 @@ func (x *Index) listed() []Served {
 }
 
 func (x *Index) put(s Served) {
+	s.Lifetime, s.end = context.WithCancel(context.Background())
 	x.mu.Lock()
-	x.all.Set(s.Object, s)
+	if was, ok := x.all.Set(s.Object, s); ok {
+		was.end()
+	}
 	x.mu.Unlock()
 	x.changes.Touch(s.Object)
 }
 
 func (x *Index) drop(object id.Object) {
 	x.mu.Lock()
-	x.all.Delete(object)
+	if was, ok := x.all.Delete(object); ok {
+		was.end()
+	}
 	x.mu.Unlock()
 	x.changes.Touch(object)
 }

@@ -242,6 +242,10 @@ func TestGuardedSocket(t *testing.T) {
 	s := stationtest.StartWithScripts(t, "office", stationtest.GuardingSite, "desk", stationtest.GuardedInstance)
 	socket := stationtest.CheckGuard(t, s.URL, "a")
 	const withoutTopics = `{"code": "object.mounts = { ['/desks'] = 'desk' } function object.before(_, call) call.member = 'guest' end"}`
+	const withoutGuard = `{"code": "object.mounts = { ['/desks'] = 'desk' }", "force": true}`
+	s.Fetch("PUT", "/api/objects/office/source", strings.NewReader(withoutGuard), http.StatusOK)
+	socket.Want("closed 1012")
+	socket = stationtest.Connect(t, stationtest.SiteURL("office", s.URL)+"/desks/a/open").Want("hello")
 	s.Fetch("PUT", "/api/objects/office/source", strings.NewReader(withoutTopics), http.StatusOK)
 	socket.Want("closed 1012")
 

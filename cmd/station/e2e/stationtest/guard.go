@@ -21,6 +21,7 @@ end`
 	GuardedInstance = `object.instances = { max = 100 }
 function GET(_, call) return events.subscribe("all", "hello " .. call.member, { message = "said", close = "left" }) end
 function POST(_, call) return call.member .. " sent " .. #call.body .. ", " .. state.get("left", "nobody") .. " left" end
+route("GET /open", function() return events.subscribe("all", "hello") end)
 route("GET /notes", function(_, call) return call.member .. " has " .. state.get("notes", 0) end)
 route("PUT /notes", function(request) state.set("notes", request.n) end)
 function said(_, call) return "from " .. call.member end
