@@ -14,6 +14,7 @@ local files, image = files, image -- a script may use these names for globals of
 local fields = {} -- the key prefix and the name of each image field
 
 local KEEP = 30 * 24 * 60 * 60 -- seconds for which an undo can bring a picture back
+local MARKS = { prefix = "pictures/unused/", limit = 1000 }
 local THUMBNAIL = { width = 216, height = 156, fit = "cover" }
 
 -- Returns the ID in a picture's URL, or nil if the value is anything else.
@@ -37,10 +38,22 @@ function pictures.keep(url)
   if pictures.id(url) then files.delete("pictures/unused/" .. pictures.id(url)) end
 end
 
+-- Keeps the released pictures that an undo or a script has put back, so that their earlier release no longer counts.
+local function keep_used()
+  local urls = {}
+  for i, mark in ipairs(files.list(MARKS)) do urls[i] = "/" .. mark.name:gsub("/unused/", "/") .. ".jpg" end
+  if #urls == 0 then return end
+  for _, field in ipairs(fields) do
+    local used = state.group{ prefix = field.prefix, where = { field.name, "in", urls }, by = field.name }
+    for _, group in ipairs(used) do pictures.keep(group.value) end
+  end
+end
+
 -- Deletes up to ten of the pictures that have been released for long enough.
 function pictures.sweep()
+  keep_used()
   local left, oldest = 10, time.now() - KEEP
-  for _, mark in ipairs(files.list{ prefix = "pictures/unused/", limit = 1000 }) do
+  for _, mark in ipairs(files.list(MARKS)) do
     if mark.time < oldest and left > 0 then
       local stem = mark.name:gsub("/unused/", "/")
       if not is_used("/" .. stem .. ".jpg") then

@@ -153,6 +153,22 @@ function test_life_of_a_picture()
   same(#files.list{ prefix = "pictures/" }, 2)
 end
 
+function test_an_undo_cancels_the_release_of_a_picture()
+  local ann, form = open{ title = "Rye" }
+  local function save_another() has(submit(ann, ann("GET /admin/news/new"), { title = "Oat" }), 303) end
+  has(submit(ann, form, {}, client.picture(30)), 303)
+  local entry = only()
+  has(submit(ann, ann("GET /admin/news/1"), { [".delete"] = "1" }), 303)
+  state.set("news:1", entry)
+  for i = 1, 999 do files.put(("pictures/unused/%s%03d"):format(("f"):rep(29), i), "") end
+  test.advance(29 * DAY)
+  save_another()
+  state.delete("news:1")
+  test.advance(2 * DAY)
+  save_another()
+  assert(files.exists(entry.picture:sub(2)))
+end
+
 function test_ten_thousand_entries()
   local ann = open()
   for i = 1, 10000 do
