@@ -117,7 +117,7 @@ end
 local function checked(r, handler)
   return function(request, call)
     local value, status, headers = handler(r.input and read_input(r, request, call) or request, call)
-    if not r.output or (tonumber(status) or 200) >= 300 then return value, status, headers end
+    if not r.output or (tonumber(status) or 200) >= 300 or status == 204 and value == nil then return value, status, headers end
     local copy, problem = project(value, r.output)
     if problem then error(r.position .. r.method .. " " .. r.path .. ": output" .. problem, 0) end
     return copy, status, headers
