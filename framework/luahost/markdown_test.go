@@ -26,6 +26,7 @@ var markdownCases = []struct{ text, want string }{
 	{"<javascript:x> ftp://a.com ![a](data:image/png;base64,AA)", "javascript:x ftp://a.com a"},
 	{"[a]\n\n[a]: vbscript:x", "a"},
 	{`[![a"](b.png)](/c)`, `<a href="/c"><img src="b.png" alt="a&quot;"></a>`},
+	{"![a\n*b  \nc*](d)", `<img src="d" alt="a b c">`},
 	{"![a](https://b/c) ![d](http:e)", `<a href="https://b/c">a</a> <a href="http:e">d</a>`},
 	{`![](//a) ![b](&#47;&sol;c) ![d](/\/e)`, `<a href="//a">//a</a> <a href="//c">b</a> <a href="//e">d</a>`},
 	{`![](/\a)![](< //a>)![](/&#9;/a)`, `<img src="/%5Ca" alt=""><img src="%20//a" alt=""><img src="/%09/a" alt="">`},

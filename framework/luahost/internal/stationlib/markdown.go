@@ -95,6 +95,7 @@ func (c *conversion) run() bool {
 	}()
 	root := markdown.Parser().Parse(text.NewReader(c.source), parser.WithContext(c))
 	c.cleanLinks(root, false)
+	joinAltLines(root, false)
 	return markdown.Renderer().Render(c, c.source, root) == nil
 }
 
@@ -157,6 +158,18 @@ func (c *conversion) cleanLinks(parent ast.Node, inLink bool) {
 			}
 		}
 		c.cleanLinks(node, inLink || node.Kind() == ast.KindLink)
+	}
+}
+
+// joinAltLines replaces the line breaks in images' descriptions with spaces. The renderer would write <br> into the alt attribute.
+func joinAltLines(parent ast.Node, inImage bool) {
+	for node := parent.FirstChild(); node != nil; node = node.NextSibling() {
+		if t, ok := node.(*ast.Text); ok && inImage && (t.SoftLineBreak() || t.HardLineBreak()) {
+			t.SetSoftLineBreak(false)
+			t.SetHardLineBreak(false)
+			parent.InsertAfter(parent, t, ast.NewString([]byte(" ")))
+		}
+		joinAltLines(node, inImage || node.Kind() == ast.KindImage)
 	}
 }
 
