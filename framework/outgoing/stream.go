@@ -10,6 +10,7 @@ import (
 
 const (
 	maxItem      = 1 << 20 // the size limit of an event or a line of a stream, in bytes
+	maxFraming   = 1 << 10 // further bytes for an event's type and field names
 	streamBuffer = 1 << 10 // small, because thousands of streams can be open
 )
 
@@ -23,14 +24,20 @@ type Item struct {
 // the incomplete item is dropped.
 //
 // Events are parsed as in section 9.2.6 of the HTML Standard, except that the end of the body also ends an event: some servers omit the
-// last empty line.
+// last empty line. A body that starts with JSON is read as lines, because some servers label their errors as event streams too.
 func ReadItems(r io.Reader, contentType string, yield func(Item)) error {
 	return readItems(r, contentType, yield, func(int) error { return nil })
 }
 
+// IsEventStream reports whether a content type is that of server-sent events.
+func IsEventStream(contentType string) bool {
+	return strings.HasPrefix(strings.ToLower(contentType), "text/event-stream")
+}
+
 // readItems is like ReadItems, but keeps reserve informed of the number of bytes that it buffers.
 func readItems(r io.Reader, contentType string, yield func(Item), reserve func(size int) error) error {
-	p := itemParser{events: strings.HasPrefix(strings.ToLower(contentType), "text/event-stream"), yield: yield}
+	endsAtCR := IsEventStream(contentType)
+	p := itemParser{events: endsAtCR, yield: yield}
 	from := bufio.NewReaderSize(r, streamBuffer)
 	var line []byte
 	for previous := byte(0); ; {
@@ -42,8 +49,8 @@ func readItems(r io.Reader, contentType string, yield func(Item), reserve func(s
 			return nil
 		case err != nil:
 			return err
-		case c == '\n' && previous == '\r': // the line ended at CR, because LF might never have followed
-		case c == '\n' || c == '\r':
+		case c == '\n' && previous == '\r' && endsAtCR: // the line ended at CR, because LF might never have followed
+		case c == '\n' || c == '\r' && endsAtCR:
 			p.addLine(line)
 			line = nil
 		default:
@@ -51,7 +58,7 @@ func readItems(r io.Reader, contentType string, yield func(Item), reserve func(s
 		}
 		previous = c
 		size := len(line) + len(p.event) + len(p.data)
-		if size > maxItem {
+		if size > maxItem+maxFraming {
 			return fmt.Errorf("an event or line is larger than %d MiB", maxItem>>20)
 		}
 		if err := reserve(size); err != nil {
@@ -71,8 +78,10 @@ type itemParser struct {
 }
 
 func (p *itemParser) addLine(line []byte) {
+	line = bytes.TrimSuffix(line, []byte("\r"))
 	if !p.started {
 		p.started, line = true, bytes.TrimPrefix(line, []byte("\uFEFF"))
+		p.events = p.events && bytes.IndexAny(line, "{[") != 0
 	}
 	field, value, _ := bytes.Cut(line, []byte(":"))
 	value = bytes.TrimPrefix(value, []byte(" "))

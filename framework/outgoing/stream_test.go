@@ -26,6 +26,7 @@ var eventCases = map[string][]Item{
 	": ping\n\nevent: x\n\nid: 1\nretry: 5\n\nData: a\ndata: b\n: c\n\n": {{"", "b"}},
 	"\uFEFFdata: a\n\n\uFEFFdata: b\n\n":                                 {{"", "a"}},
 	"data: ä\u2028\u0085\xff\n\n":                                        {{"", "ä\u2028\u0085\uFFFD"}},
+	`{"error": 1}`:                                                       {{"", `{"error": 1}`}},
 	"data: [DONE]":                                                       {{"", "[DONE]"}},
 	"":                                                                   nil,
 }
@@ -37,8 +38,8 @@ func TestReadItems(t *testing.T) {
 			t.Errorf("%q: got %q (%v), want %q", body, got, err, want)
 		}
 	}
-	got, err := itemsOf(strings.NewReader("{}\r\n\n: a\nb"), "application/x-ndjson")
-	if err != nil || !slices.Equal(got, []Item{{"", "{}"}, {"", ": a"}, {"", "b"}}) {
+	got, err := itemsOf(strings.NewReader("{}\r\n\n: a\nb\rc"), "application/x-ndjson")
+	if err != nil || !slices.Equal(got, []Item{{"", "{}"}, {"", ": a"}, {"", "b\rc"}}) {
 		t.Errorf("lines: got %q (%v)", got, err)
 	}
 	for _, body := range []string{"data: a\r\r", "data: a\n\ndata: b\n"} {
@@ -46,6 +47,9 @@ func TestReadItems(t *testing.T) {
 		if err == nil || len(got) != 1 {
 			t.Errorf("a stream that breaks after %q: got %q (%v)", body, got, err)
 		}
+	}
+	if _, err := itemsOf(strings.NewReader("event: x\ndata: "+strings.Repeat("a", maxItem)+"\n\n"), eventStream); err != nil {
+		t.Errorf("an event of the maximum size: %v", err)
 	}
 	for part, fits := range map[string]bool{"aaaa": false, "data: abc\n": false, ": ping\n": true} {
 		if _, err := itemsOf(strings.NewReader(strings.Repeat(part, maxItem/3)), eventStream); (err == nil) != fits {

@@ -45,10 +45,13 @@ func Plain(s string) Text {
 }
 
 // Size returns the approximate memory use of the text, in bytes.
-func (t Text) Size() int {
+func (t Text) Size() int { return len(t)*int(unsafe.Sizeof(Piece{})) + t.Len() }
+
+// Len returns the length of the text in bytes. A secret counts with the length of its name, and a file's content does not count.
+func (t Text) Len() int {
 	n := 0
 	for _, p := range t {
-		n += int(unsafe.Sizeof(p)) + len(p.Bytes) + len(p.Secret)
+		n += len(p.Bytes) + len(p.Secret)
 	}
 	return n
 }
