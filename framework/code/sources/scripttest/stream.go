@@ -39,6 +39,7 @@ func (s *station) openStream(l *scheduler.LongRequest, r outgoing.Response) {
 		}
 		r.Body = nil
 	}
+	r.LimitBody()
 	s.continueStream(&stream{request: l, items: items, response: r}, nil)
 }
 
