@@ -81,6 +81,7 @@ func TestDeclarationErrors(t *testing.T) {
 		{oneRule, "format = 'html'", "admin.collection: rules: a: format must be"},
 		{oneRule, "format = 'markdown', max = 8001", "admin.collection: rules: a: max must be at most 8000"},
 		{oneRule, "type = 'list', each = {format = 'image'}", "admin.collection: fields: 'a' must be"},
+		{"require('station.login').%s = false", "password", "login has no field 'password'"},
 		{"admin.%s = ''", "titel", "admin has no field 'titel'"},
 		{"admin.texts.%s = ''", "safe", "admin.texts has no field 'safe'"},
 		{"admin.texts = {%s = ''}", "safe", "admin.texts has no field 'safe'"},

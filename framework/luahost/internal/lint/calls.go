@@ -229,14 +229,14 @@ func (c *checker) checkRequestField(e ast.Expr) {
 
 // checkExport reports a reference to a field that a module does not export. It assumes that no code sets a field with that name. It
 // recognizes only modules in the usual form, which start with `local M = {}`, end with `return M`, and otherwise use M only in expressions
-// such as M.name.
+// such as M.name. A bundled module may also pass M to a function.
 func (c *checker) checkExport(line int, module, name string) {
 	f := c.moduleFile(module)
 	if f == nil {
 		return
 	}
 	v := c.variableOf(f.result)
-	if v == nil || v.writes != 1 || v.reads != v.indexed+1 {
+	if v == nil || v.writes != 1 || v.reads != v.indexed+1 && !compile.IsBundled(strings.ReplaceAll(module, ".", "/")) {
 		return
 	}
 	if t, ok := v.value.Expr.(*ast.TableExpr); !ok || len(t.Fields) > 0 {
