@@ -64,6 +64,8 @@ func TestMarkdownLimits(t *testing.T) {
 		{"<b>\n" + rep("+ ", 8000) + "a" + rep("\n", 16000), "<pre>&lt;b&gt;\n+ +"},
 		{"[a]: x:" + rep("x", 16000) + "\n\n" + rep("[a] ", 4000), "<pre>[a]"},
 		{"[a]: b '" + rep("x", 16000) + "'\n\n" + rep("[a] ", 4000), "<pre>[a]"},
+		{rep("_a*", 10000), "<pre>_a*"},
+		{rep("*a*\n\n", 2000), "<p><em>a"},
 		{rep("a|", 4000) + "\n" + rep("-|", 4000) + rep("\na", 8000), "<p>a|a|"},
 	} {
 		if got := convertMarkdown(t, c.text); !strings.HasPrefix(got, c.prefix) {

@@ -22,6 +22,7 @@ const (
 	maxMarkdown      = 32 << 10 // small, because the parser takes quadratic time for some input
 	maxMarkdownHTML  = 1 << 20  // link references can multiply the input
 	maxMarkdownDepth = 64       // each line is matched against all open blocks; a list and its item count as two
+	maxDelimiters    = 1000     // runs of *, _ or ~ in a paragraph; pairing them takes quadratic time and cannot be interrupted
 )
 
 // markdown has no parsers for HTML, so tags appear as text.
@@ -74,6 +75,7 @@ type conversion struct {
 	L        *lua.LState
 	source   []byte
 	urlBytes int
+	unpaired int // see maxDelimiters
 	out      engine.Output
 }
 
@@ -86,7 +88,7 @@ func abandonIf(exceeded bool) {
 	}
 }
 
-// run reports whether the text was converted within maxMarkdownDepth and maxMarkdownHTML.
+// run reports whether the text was converted within maxMarkdownDepth, maxDelimiters and maxMarkdownHTML.
 func (c *conversion) run() bool {
 	defer func() {
 		if e := recover(); e != nil && e != (tooComplex{}) {
@@ -105,6 +107,17 @@ func (c *conversion) OpenedBlocks() []parser.Block {
 	abandonIf(len(blocks) > maxMarkdownDepth)
 	engine.Charge(c.L, 4+len(blocks))
 	return blocks
+}
+
+// PushDelimiter charges in advance for pairing a delimiter with the earlier ones.
+func (c *conversion) PushDelimiter(d *parser.Delimiter) {
+	if c.LastDelimiter() == nil {
+		c.unpaired = 0
+	}
+	c.unpaired++
+	abandonIf(c.unpaired > maxDelimiters)
+	engine.Charge(c.L, 4+c.unpaired/16)
+	c.Context.PushDelimiter(d)
 }
 
 // Get charges for each bracket.
