@@ -34,8 +34,7 @@ func (d *Dispatcher) Freeze(ctx context.Context, names []id.Object) error {
 		if _, frozen := set.Load(o.id); !frozen {
 			continue
 		}
-		wait := func(ctx context.Context, o *object) (*pending, error) { return nil, o.awaitDrained(ctx) }
-		if err := d.onMailbox(ctx, o.id, task{rank: rankInternal, exclusive: true, memoryOnly: true, work: wait}); err != nil {
+		if err := d.quiesce(ctx, o.id); err != nil {
 			return err
 		}
 	}

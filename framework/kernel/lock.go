@@ -80,14 +80,10 @@ func (o *object) firstRunnable() int {
 	return slices.IndexFunc(o.queue, func(t *task) bool { return !o.blocks(t) })
 }
 
-// awaitUnlocked waits until no call holds the object's write lock.
-func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
-	return d.onMailbox(ctx, name, task{
-		rank:       rankInternal,
-		memoryOnly: true,
-		exclusive:  true,
-		work:       noWork,
-	})
+// quiesce waits until no call holds the object's write lock, and storage has processed the object's commits.
+func (d *Dispatcher) quiesce(ctx context.Context, name id.Object) error {
+	wait := func(ctx context.Context, o *object) (*pending, error) { return nil, o.awaitDrained(ctx) }
+	return d.onMailbox(ctx, name, task{rank: rankInternal, exclusive: true, memoryOnly: true, work: wait})
 }
 
 // outcomeUnknown returns the error for a call that caused an external side effect and then could not finish.

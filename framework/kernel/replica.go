@@ -93,7 +93,7 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 	if o.id.IsInstance() {
 		l.followLifeCycle(&c)
 	}
-	return o.submit(o.newPending(&c), &c)
+	return o.submit(&c, &pending{})
 }
 
 func errNotReplica(name id.Object) error {

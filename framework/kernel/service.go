@@ -29,14 +29,6 @@ var errUnstarted = errs.New(errs.Unavailable, model.ObjectMoving,
 // counted in that station's stats.
 func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == model.ObjectMoving }
 
-// errNotOpen returns the error for a task that the object's serviceState rejects. The caller holds o.mu.
-func (o *object) errNotOpen() error {
-	if o.state == stateUnstarted {
-		return errUnstarted
-	}
-	return model.MovingError(o.id)
-}
-
 // awaitOpen opens an object that rejected a task with errUnstarted. If awaitOpen returns nil, the task can be enqueued again.
 func (o *object) awaitOpen(t *task, refused error) error {
 	if !errors.Is(refused, errUnstarted) {
@@ -96,11 +88,8 @@ func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, er
 		o.refuseWriters()
 	}
 	for _, o := range working {
-		if err := d.awaitUnlocked(ctx, o.id); err != nil {
+		if err := d.quiesce(ctx, o.id); err != nil {
 			return lineage.Tip{}, err
-		}
-		if err := o.awaitDrained(ctx); err != nil {
-			return lineage.Tip{}, tooLate(err, "Storage took too long to save the object's last changes.")
 		}
 	}
 	return d.Tip(ctx, name)
