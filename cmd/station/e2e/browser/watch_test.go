@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestWatch runs the reference's example, and checks when watch reconnects, backs off and gives up.
+// TestWatch runs the reference's example, and checks when watch reconnects, backs off, gives up and uses an event stream.
 func TestWatch(t *testing.T) {
 	t.Parallel()
 	ctx := browser(t)
@@ -28,6 +28,7 @@ route("GET /page", function() return [[<script type="module">
   window.setTimeout = (f, ms) => wait(f, ms < 60000 && delays.push(ms) ? 50 : ms)
   // watch must not mistake a response in the browser's cache for the refusal.
   if (location.search == "?/secret") await (await fetch("/secret")).text()
+  if (location.hash == "#blocked") window.WebSocket = class extends WebSocket { constructor() { super("/missing") } }
   watch(location.search.slice(1), result => seen.push(result), { refused: response => seen.push(response.status) })
 </script>]], 200, "text/html" end)`)
 	site := stationtest.SiteURL("score", s.URL)
@@ -50,5 +51,10 @@ route("GET /page", function() return [[<script type="module">
 
 	do(t, ctx, navigate(site+"/page?/views"))
 	waitForCondition(t, ctx, "the page backs off", `window.delays?.join().startsWith("1000,2000,4000") && seen.join().startsWith("1,2,3")`)
+
+	do(t, ctx, navigate(site+"/page?/#blocked"))
+	waitForCondition(t, ctx, "the result is shown without a WebSocket", `window.seen?.[0]?.goals == 4`)
+	s.Fetch("POST", "/objects/score", nil, 204)
+	waitForCondition(t, ctx, "the result is updated without a WebSocket", `seen.at(-1).goals == 5`)
 	s.Shutdown()
 }
