@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -159,6 +160,7 @@ func (q Queue) ChangeJob(
 	ctx context.Context, object id.Object, job *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
 ) (found bool, err error) {
 	key, runKey := job.Key(), job.RunKey()
+	var logged []storage.Entry
 	err = q.updateJobs(ctx, object, func(_ context.Context, tx kernel.Tx) error {
 		var j jobs.Job
 		if j, found = jobs.Lookup(tx.Get, key, runKey); !found {
@@ -172,8 +174,12 @@ func (q Queue) ChangeJob(
 		if entry.Message == "" {
 			return nil
 		}
+		logged = []storage.Entry{entry}
 		return tx.Log(entry.Level, entry.Message, entry.Fields)
 	})
+	if err == nil && object.IsInstance() && q.Kernel.CopyLog != nil {
+		q.Kernel.CopyLog(kernel.CallEvent{Call: &model.Call{Object: object}, Logged: logged, LogStored: true})
+	}
 	return found, err
 }
 

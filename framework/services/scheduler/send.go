@@ -5,7 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
+	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -290,6 +293,13 @@ func mailed(j jobs.Job, now time.Time, err error) *jobs.Job {
 	return &j
 }
 
+// maskQuery masks all of a URL's query parameters, because the scheduler does not know the script's `object.redact`.
+func maskQuery(address string) string {
+	_, query, _ := strings.Cut(address, "?")
+	values, _ := url.ParseQuery(query) // returns the valid parameters even after an error
+	return redact.Names(slices.Collect(maps.Keys(values))).URL(address)
+}
+
 // noteOf returns the log entry for an attempt. Only a job's first failure and its final outcome are logged; for any other
 // attempt, the entry is empty. The after parameter is nil if the job is complete.
 func noteOf(before, after *jobs.Job, failed error, requestID string) storage.Entry {
@@ -299,7 +309,7 @@ func noteOf(before, after *jobs.Job, failed error, requestID string) storage.Ent
 		what = "message"
 	}
 	if before.Send != nil {
-		what, fields["url"] = "request", redact.Names(nil).URL(before.Send.URL.String())
+		what, fields["url"] = "request", maskQuery(before.Send.URL.String())
 	}
 	e := storage.Entry{Level: storage.Error, Message: what + " failed permanently"}
 	switch over := after == nil || after.GaveUp || after.Response != nil; {
