@@ -100,6 +100,9 @@ func auditQuery(p args) (q audit.Query, err error) {
 		RequestID: p["request_id"],
 		Text:      p["q"],
 		Oldest:    p["order"] == "asc",
+		Limit:     p.number("limit", auditPage),
+		Since:     parseTime(p["since"]),
+		Until:     parseTime(p["until"]),
 	}
 	if q.Outcome != "" && !slices.Contains(audit.Outcomes, q.Outcome) {
 		return q, errs.New(errs.Invalid, "bad_parameter", `The parameter "outcome" must be ok, denied, failed or unknown.`)
@@ -107,20 +110,9 @@ func auditQuery(p args) (q audit.Query, err error) {
 	if len(q.Text) > audit.MaxText {
 		return q, errs.New(errs.Invalid, "bad_parameter", `The parameter "q" must be at most %d bytes long.`, audit.MaxText)
 	}
-	if err := checkOrder(p); err != nil {
-		return q, err
-	}
 	if cursor, ok := p["cursor"]; ok {
 		q.Cursor, err = audit.ParseCursor(cursor)
-		if err != nil {
-			return q, err
-		}
 	}
-	q.Limit, err = limit(p, auditPage)
-	if err != nil {
-		return q, err
-	}
-	q.Since, q.Until, err = timeRange(p)
 	return q, err
 }
 

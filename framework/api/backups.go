@@ -16,10 +16,6 @@ import (
 
 // listBackups serves GET /api/backups.
 func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*apitypes.BackupList, error) {
-	at, err := timeParam(p, "at")
-	if err != nil {
-		return nil, err
-	}
 	object, selects := p["object"]
 	only := instance.Selector(object)
 	if err := only.Check(); selects && err != nil {
@@ -33,7 +29,7 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 	if err != nil {
 		return nil, err
 	}
-	if !at.IsZero() {
+	if at := parseTime(p["at"]); !at.IsZero() {
 		backups = slices.DeleteFunc(backups, func(b schedule.Backup) bool { return b.Time.After(at) })
 	}
 	all := slices.Concat(replaced, backups)
@@ -88,10 +84,7 @@ func (x backupHandler) backupStatus(ctx context.Context, _ id.Object, _ args) (*
 
 // runBackup serves POST /api/backups.
 func (x backupHandler) runBackup(ctx context.Context, _ id.Object, p args) (*apitypes.BackupStatus, error) {
-	force, err := boolParam(p, "force")
-	if err != nil {
-		return nil, err
-	}
+	force := p.is("force")
 	if force {
 		x.entry.Detail = "forced"
 	}
@@ -127,11 +120,7 @@ func (x backupHandler) restoreKept(ctx context.Context, _ id.Object, p args) err
 		defer r.Close() //nolint:errcheck // read-only
 		return x.restoreFrom(ctx, r, p)
 	}
-	dryRun, err := boolParam(p, "dry_run")
-	if err != nil {
-		return err
-	}
 	return x.BackupSchedule.Restore(x.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
-		return p["object"] == "" && !dryRun, x.restoreFrom(ctx, r, p)
+		return p["object"] == "" && !p.is("dry_run"), x.restoreFrom(ctx, r, p)
 	})
 }

@@ -16,15 +16,12 @@ import (
 
 // calls serves GET /api/objects/{id}/calls. The list is short, so it is not paginated.
 func (x callHandler) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
-	if errors := p["errors"]; errors != "" && errors != "true" {
-		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "errors" must be true or omitted.`)
-	}
 	requestID, one := p["request_id"]
 	list, err := x.Views.Calls(ctx, object, requestID)
 	if err != nil {
 		return nil, err
 	}
-	list = slices.DeleteFunc(list, func(c recorder.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
+	list = slices.DeleteFunc(list, func(c recorder.EndedCall) bool { return p.is("errors") && c.Sent == nil })
 	if one && len(list) == 0 {
 		_, _, err = x.Monitor.RecordedCall(object, requestID) // returns the not-found error
 	}

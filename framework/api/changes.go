@@ -124,15 +124,11 @@ func (x monitorHandler) changesQuery(p args) (q observe.ChangesQuery, err error)
 	if len(q.Objects) > maxFollowed {
 		return q, errs.New(errs.Invalid, "bad_parameter", `The parameter "object" accepts at most %d comma-separated IDs.`, maxFollowed)
 	}
-	wanted, err := boolParam(p, "logs")
-	if err != nil {
-		return q, err
-	}
 	filter, err := logsQuery("", p, changesParams)
 	if err != nil {
 		return q, err
 	}
-	if wanted {
+	if p.is("logs") {
 		filter.Cursor, filter.Limit = "", storage.MaxPage
 		q.Logs = &filter
 	} else if len(filter.Levels)+len(filter.Text)+len(filter.Fields) > 0 {

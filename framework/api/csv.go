@@ -21,14 +21,6 @@ import (
 // exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice. The first pass only measures the size, so that clients can
 // show download progress even though the station never holds the whole file.
 func (x stateHandler) exportCSV(ctx context.Context, object id.Object, p args) error {
-	page, err := pageOf(p)
-	if err != nil {
-		return err
-	}
-	page.Limit, err = atLeast(p, "limit", 1, math.MaxInt)
-	if err != nil {
-		return err
-	}
 	release, err := x.acquireSlot(exportSlots, exportsPerToken)
 	if err != nil {
 		return err
@@ -37,7 +29,7 @@ func (x stateHandler) exportCSV(ctx context.Context, object id.Object, p args) e
 	var table *csvTable
 	size := 0
 	err = x.runQuery(ctx, object, p, func(q stateQuery) (err error) {
-		table, err = newCSVTable(q, page)
+		table, err = newCSVTable(q, pageOf(p, math.MaxInt))
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/base64"
 	"mime"
 	"net/http"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -15,29 +14,6 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
-
-// limit parses the "limit" parameter. If the parameter is missing, it returns the default given by the absent argument.
-func limit(p args, absent int) (int, error) {
-	s, ok := p["limit"]
-	if !ok {
-		return absent, nil
-	}
-	n, err := strconv.Atoi(s)
-	if err != nil || n < 1 || n > storage.MaxPage {
-		return 0, errs.New(errs.Invalid, "bad_parameter", `The parameter "limit" must be a number from 1 to %d.`, storage.MaxPage)
-	}
-	return n, nil
-}
-
-func checkOrder(p args) error { return oneOf(p, "order", "asc", "desc") }
-
-// oneOf returns an error if the named parameter is present and is neither a nor b.
-func oneOf(p args, name, a, b string) error {
-	if value, ok := p[name]; ok && value != a && value != b {
-		return errs.New(errs.Invalid, "bad_parameter", "The parameter %q must be %s or %s.", name, a, b)
-	}
-	return nil
-}
 
 func badCursor() error {
 	return errs.New(errs.Invalid, "bad_cursor", "The cursor is invalid. Use the next_cursor value from the previous page.")
@@ -66,18 +42,11 @@ func (x stateHandler) state(ctx context.Context, object id.Object, p args) (*api
 	if one && len(p) > 1 {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "key" cannot be combined with other parameters.`)
 	}
-	err := checkOrder(p)
+	after, err := textCursor(p)
 	if err != nil {
 		return nil, err
 	}
-	q.Limit, err = limit(p, 0)
-	if err != nil {
-		return nil, err
-	}
-	q.After, err = textCursor(p)
-	if err != nil {
-		return nil, err
-	}
+	q.After, q.Limit = after, p.number("limit", 0)
 	if one {
 		q.Prefix, q.Limit = key, 1 // an exact match sorts before all other keys with that prefix
 	}

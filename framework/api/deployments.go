@@ -119,10 +119,7 @@ func (x deploymentHandler) createDeployment(ctx context.Context, _ id.Object, _ 
 
 // deployments serves GET /api/deployments. The cursor is the number of the last deployment on the previous page.
 func (x deploymentHandler) deployments(_ context.Context, _ id.Object, p args) (*apitypes.DeploymentList, error) {
-	n, err := limit(p, 20)
-	if err != nil {
-		return nil, err
-	}
+	n := p.number("limit", 20)
 	all, err := x.Deploy.List()
 	if err != nil {
 		return nil, err

@@ -28,13 +28,7 @@ type fileRow struct {
 
 // files serves GET /api/objects/{id}/files. The cursor is the base64-encoded sort key of the last file or group.
 func (x fileHandler) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
-	if err := oneOf(p, "order", "name", "newest"); err != nil {
-		return nil, err
-	}
-	pageSize, err := limit(p, math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
+	pageSize := p.number("limit", math.MaxInt)
 	after, err := textCursor(p)
 	if err != nil {
 		return nil, err

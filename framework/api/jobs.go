@@ -21,12 +21,8 @@ const jobsPage = 100
 
 // jobs serves GET /api/jobs. The cursor is the last object ID.
 func (x jobHandler) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
-	q := storage.ObjectsQuery{}
+	q := storage.ObjectsQuery{Limit: p.number("limit", jobsPage)}
 	var err error
-	q.Limit, err = limit(p, jobsPage)
-	if err != nil {
-		return nil, err
-	}
 	if after, ok := p["cursor"]; ok {
 		q.After, err = id.ParseObject(after)
 		if err != nil {

@@ -66,18 +66,9 @@ func logsQuery(object id.Object, p args, own params) (q storage.LogsQuery, err e
 	if err != nil {
 		return q, err
 	}
-	if err := checkOrder(p); err != nil {
-		return q, err
-	}
+	q.Limit = p.number("limit", logsPage)
+	q.Since, q.Until = parseTime(p["since"]), parseTime(p["until"])
 	q.Levels, err = levels(p)
-	if err != nil {
-		return q, err
-	}
-	q.Limit, err = limit(p, logsPage)
-	if err != nil {
-		return q, err
-	}
-	q.Since, q.Until, err = timeRange(p)
 	return q, err
 }
 
@@ -118,22 +109,8 @@ func fieldFilters(p args, own params) ([]storage.FieldFilter, error) {
 	return fields, nil
 }
 
-// timeRange parses the "since" and "until" parameters.
-func timeRange(p args) (since, until time.Time, err error) {
-	since, err = timeParam(p, "since")
-	if err == nil {
-		until, err = timeParam(p, "until")
-	}
-	return since, until, err
-}
-
-// timeParam parses a time from 1970 onward, in RFC 3339 or as Unix seconds. It returns the zero time if the parameter
-// is absent.
-func timeParam(p args, name string) (time.Time, error) {
-	s, ok := p[name]
-	if !ok {
-		return time.Time{}, nil
-	}
+// parseTime parses a time from 1970 onward, in RFC 3339 or as Unix seconds. It returns the zero time if s is empty or invalid.
+func parseTime(s string) time.Time {
 	at, ok := parseUnix(s)
 	if !ok {
 		// An unescaped "+" before the zone offset arrives as a space.
@@ -144,13 +121,12 @@ func timeParam(p args, name string) (time.Time, error) {
 		ok = ok && at.Unix() >= 0
 	}
 	if !ok {
-		return at, errs.New(errs.Invalid, "bad_parameter",
-			"The parameter %q must be a time such as 2026-01-31T12:00:00Z or a Unix timestamp in seconds, not %q.", name, clip(s))
+		return time.Time{}
 	}
 	if at.UnixMicro() == 0 {
 		at = time.UnixMicro(1) // a zero timestamp would be interpreted as unset
 	}
-	return at, nil
+	return at
 }
 
 // parseUnix parses Unix seconds with an optional fraction, up to the year 9999.

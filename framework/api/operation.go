@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"reflect"
+	"strconv"
 	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -66,8 +67,19 @@ const (
 	backupStation placement = "backup station" // the station that is in charge of scheduled backups
 )
 
-// args holds the last value of each query parameter.
+// args holds the last value of each query parameter. The dispatcher has checked the values against their declared types.
 type args map[string]string
+
+// is returns the value of an asTrue parameter.
+func (p args) is(name string) bool { return p[name] == "true" }
+
+// number returns the value of an integer parameter, or absent if the request has none.
+func (p args) number(name string, absent int) int {
+	if n, err := strconv.Atoi(p[name]); err == nil {
+		return n
+	}
+	return absent
+}
 
 // handler serves an operation and describes its successful responses.
 type handler struct {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -111,47 +110,18 @@ func queryError(err error) error {
 	return errs.New(errs.Invalid, "bad_parameter", "The query is invalid: %s.", err)
 }
 
-// pageOf parses the parameters that sort and skip rows. The caller sets the limit.
-func pageOf(p args) (page query.Page, err error) {
-	page = query.Page{Sort: p["sort"], Reverse: p["order"] == "desc", After: p["cursor"]}
-	if err := checkOrder(p); err != nil {
-		return page, err
+// pageOf returns the page of rows that the parameters select. limit is the default page size.
+func pageOf(p args, limit int) query.Page {
+	return query.Page{
+		Sort: p["sort"], Reverse: p["order"] == "desc", After: p["cursor"], Offset: p.number("offset", 0), Limit: p.number("limit", limit),
 	}
-	page.Offset, err = atLeast(p, "offset", 0, 0)
-	return page, err
-}
-
-// atLeast parses an integer parameter that must not be less than least and has no maximum. If the parameter is missing, it returns the
-// default value, absent.
-func atLeast(p args, name string, least, absent int) (int, error) {
-	s, ok := p[name]
-	if !ok {
-		return absent, nil
-	}
-	n, err := strconv.Atoi(s)
-	if err != nil || n < least {
-		return 0, errs.New(errs.Invalid, "bad_parameter", "The parameter %q must be a whole number of at least %d.", name, least)
-	}
-	return n, nil
 }
 
 // rows serves GET /api/objects/{id}/state/rows.
 func (x stateHandler) rows(ctx context.Context, object id.Object, p args) (*apitypes.RowPage, error) {
-	page, err := pageOf(p)
-	if err != nil {
-		return nil, err
-	}
-	page.Limit, err = limit(p, defaultPageRows)
-	if err != nil {
-		return nil, err
-	}
-	withFields, err := boolParam(p, "fields")
-	if err != nil {
-		return nil, err
-	}
 	response := &apitypes.RowPage{ObjectID: object}
 	return response, x.runQuery(ctx, object, p, func(q stateQuery) error {
-		rows, next, err := q.find(page)
+		rows, next, err := q.find(pageOf(p, defaultPageRows))
 		if err != nil {
 			return err
 		}
@@ -161,7 +131,7 @@ func (x stateHandler) rows(ctx context.Context, object id.Object, p args) (*apit
 		})
 		total, err := q.rows.Count(q.filter, "", q.budget)
 		response.Total = total.Count
-		if err == nil && withFields {
+		if err == nil && p.is("fields") {
 			response.Fields, err = q.fields()
 		}
 		return err

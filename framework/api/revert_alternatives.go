@@ -101,7 +101,7 @@ func (r *revertRequest) command(operation string, query url.Values) string {
 		for _, value := range query[name] {
 			if name != "with_code" && name != "skip_conflicts" && name != "force" {
 				words = append(words, flag, apitypes.ShellQuote(value))
-			} else if on, _ := boolParam(args{name: value}, name); on {
+			} else if value == "true" {
 				words = append(words, flag)
 			}
 		}

@@ -26,10 +26,6 @@ func (x fileHandler) staticFiles(ctx context.Context, object id.Object, _ args) 
 
 // putStatic serves POST /api/objects/{id}/static. The body is a tar archive whose files are streamed to storage.
 func (x fileHandler) putStatic(ctx context.Context, object id.Object, p args) (*apitypes.StaticChanged, error) {
-	force, err := boolParam(p, "force")
-	if err != nil {
-		return nil, err
-	}
 	if err := x.tarBody(); err != nil {
 		return nil, err
 	}
@@ -53,7 +49,7 @@ func (x fileHandler) putStatic(ctx context.Context, object id.Object, p args) (*
 		x.editor.DiscardFiles(object, files)
 		return nil, cmp.Or(t.body.err, err) // prefer the read error, which explains why the archive is malformed
 	}
-	f.IfAbsent = !force
+	f.IfAbsent = !p.is("force")
 	if err := x.editor.PutStatic(ctx, f, incarnation, files); err != nil {
 		return nil, err
 	}

@@ -16,16 +16,9 @@ const statsPage = 100
 // stats serves GET /api/stats.
 func (x monitorHandler) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors), Only: x.scope()}
-	var err error
-	q.Limit, err = limit(p, statsPage)
-	if err != nil {
-		return nil, err
-	}
-	q.Since, err = timeParam(p, "since")
-	if err != nil {
-		return nil, err
-	}
+	q.Limit, q.Since = p.number("limit", statsPage), parseTime(p["since"])
 	if object, ok := p["object"]; ok {
+		var err error
 		q.Object, err = id.ParseObject(object)
 		if err == nil {
 			err = x.allow(read, q.Object)
@@ -34,16 +27,12 @@ func (x monitorHandler) stats(ctx context.Context, _ id.Object, p args) (*apityp
 			return nil, err
 		}
 	}
-	sizes, err := boolParam(p, "sizes")
-	if err != nil {
-		return nil, err
-	}
 	f, err := x.Views.Stats(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 	response := &apitypes.StatsResponse{Stats: toStats(&f)}
-	if !sizes {
+	if !p.is("sizes") {
 		return response, nil
 	}
 	usage, disk, err := x.diskUsage(ctx, x.Store, x.Views, convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object }))
