@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -52,7 +52,7 @@ func (x dispatcher) checkRate() error {
 // rateLimiter limits the request rate of each client address. See https://en.wikipedia.org/wiki/Token_bucket.
 type rateLimiter struct {
 	perSecond int
-	clients   *lru.Cache[netip.Addr, *rate.Limiter]
+	clients   perclient.Table[netip.Addr, *rate.Limiter]
 }
 
 const (
@@ -63,10 +63,7 @@ const (
 
 // newRateLimiter returns a limiter for perSecond requests per second. Zero means no limit.
 func newRateLimiter(perSecond int) *rateLimiter {
-	clients, err := lru.New[netip.Addr, *rate.Limiter](maxClients)
-	if err != nil {
-		panic(err) // fails only if the size is not positive
-	}
+	clients := perclient.New[netip.Addr](maxClients, func() *rate.Limiter { return rate.NewLimiter(rate.Limit(perSecond), burst*perSecond) })
 	return &rateLimiter{perSecond, clients}
 }
 
@@ -76,14 +73,7 @@ func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 	if l.perSecond == 0 {
 		return nil
 	}
-	client = transport.ClientKey(client)
-	limiter, known := l.clients.Get(client)
-	if !known {
-		limiter = rate.NewLimiter(rate.Limit(l.perSecond), burst*l.perSecond)
-		if before, found, _ := l.clients.PeekOrAdd(client, limiter); found {
-			limiter = before // a concurrent request created a limiter first
-		}
-	}
+	limiter := l.clients.Of(transport.ClientKey(client))
 	if limiter.Allow() {
 		return nil
 	}

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/query"
@@ -71,24 +71,17 @@ func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn
 // caller with many queries does not delay other callers.
 type querySlots struct {
 	all     *semaphore.Weighted
-	callers *lru.Cache[string, *semaphore.Weighted] // by name
+	callers perclient.Table[string, *semaphore.Weighted] // by name
 }
 
 func newQuerySlots() *querySlots {
-	callers, err := lru.New[string, *semaphore.Weighted](token.MaxTokens + 1)
-	if err != nil {
-		panic(err) // fails only if the size is not positive
-	}
+	callers := perclient.New[string](token.MaxTokens+1, func() *semaphore.Weighted { return semaphore.NewWeighted(queriesPerToken) })
 	return &querySlots{all: semaphore.NewWeighted(maxQueries), callers: callers}
 }
 
 // run waits for a slot and calls fn. It returns the error from fn, or the context's error if ctx ends first.
 func (s *querySlots) run(ctx context.Context, caller string, fn func() error) error {
-	own := semaphore.NewWeighted(queriesPerToken)
-	if known, found, _ := s.callers.PeekOrAdd(caller, own); found {
-		own = known
-	}
-	for _, slots := range []*semaphore.Weighted{own, s.all} {
+	for _, slots := range []*semaphore.Weighted{s.callers.Of(caller), s.all} {
 		if err := slots.Acquire(ctx, 1); err != nil {
 			return err
 		}

@@ -3,12 +3,11 @@ package api
 import (
 	"net/http"
 	"net/netip"
-	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/sdk/transport"
 )
 
@@ -55,9 +54,8 @@ func (x *exchange) refusalReason(status int, stationCode string) string {
 
 // refusalLimiter limits the log lines for refused requests.
 type refusalLimiter struct {
-	mu      sync.Mutex
 	total   *rate.Limiter
-	clients *lru.Cache[refusalKey, *rate.Limiter]
+	clients perclient.Table[refusalKey, *rate.Limiter]
 }
 
 // refusalKey includes the reason, so that a client cannot hide its failed logins among other refusals.
@@ -67,22 +65,14 @@ type refusalKey struct {
 }
 
 func newRefusalLimiter() *refusalLimiter {
-	clients, err := lru.New[refusalKey, *rate.Limiter](maxClients)
-	if err != nil {
-		panic(err) // fails only if the size is not positive
-	}
+	clients := perclient.New[refusalKey](maxClients, func() *rate.Limiter {
+		return rate.NewLimiter(rate.Every(clientRefusalInterval), clientRefusalBurst)
+	})
 	return &refusalLimiter{total: rate.NewLimiter(rate.Every(totalRefusalInterval), totalRefusalBurst), clients: clients}
 }
 
 // allow reports whether a refusal may be logged now.
 func (l *refusalLimiter) allow(client netip.Addr, reason string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	key := refusalKey{transport.ClientKey(client), reason}
-	own, known := l.clients.Get(key)
-	if !known {
-		own = rate.NewLimiter(rate.Every(clientRefusalInterval), clientRefusalBurst)
-		l.clients.Add(key, own)
-	}
+	own := l.clients.Of(refusalKey{transport.ClientKey(client), reason})
 	return own.Allow() && l.total.Allow()
 }

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -68,8 +68,8 @@ type Credential struct {
 // Manager creates, verifies and revokes tokens. It is safe for concurrent use. Verifying a valid secret reads only memory.
 type Manager struct {
 	table  Table
-	syncs  *rate.Limiter                     // limits how often an unknown secret makes a replicated table catch up
-	logins *lru.Cache[string, *rate.Limiter] // by token name; every login is a write, and any token may log in
+	syncs  *rate.Limiter                          // limits how often an unknown secret makes a replicated table catch up
+	logins perclient.Table[string, *rate.Limiter] // by token name; every login is a write, and any token may log in
 
 	indexing sync.Mutex // held while the index is rebuilt
 	index    atomic.Pointer[index]
@@ -92,10 +92,7 @@ type index struct {
 
 // NewManager returns a Manager for the tokens in a table.
 func NewManager(table Table) *Manager {
-	logins, err := lru.New[string, *rate.Limiter](MaxTokens)
-	if err != nil {
-		panic(err) // fails only if the size is not positive
-	}
+	logins := perclient.New[string](MaxTokens, func() *rate.Limiter { return rate.NewLimiter(1, 2*MaxLogins) })
 	return &Manager{table: table, syncs: rate.NewLimiter(2, 10), logins: logins}
 }
 
@@ -262,8 +259,7 @@ func (m *Manager) NewLink(ctx context.Context, name string) (link Login, err err
 // LogIn starts a session for a verified token or link code. A link code is consumed in the process. Errors: errs.Unauthorized, errs.Busy,
 // or an error from the table.
 func (m *Manager) LogIn(ctx context.Context, c *Credential) (session Login, err error) {
-	m.logins.ContainsOrAdd(c.Token.Name, rate.NewLimiter(1, 2*MaxLogins))
-	if limiter, known := m.logins.Get(c.Token.Name); known && !limiter.Allow() {
+	if !m.logins.Of(c.Token.Name).Allow() {
 		return Login{}, &errs.Error{Kind: errs.Busy, RetryAfter: time.Second, Message: "Too many logins with this token. Try again later."}
 	}
 	err = m.change(ctx, c, func(r *record) {

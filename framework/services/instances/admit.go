@@ -110,15 +110,7 @@ func (m *Manager) checkRate(visitor netip.Addr) error {
 	if !visitor.IsValid() {
 		return nil
 	}
-	visitor = transport.ClientKey(visitor)
-	limiter, known := m.visitors.Get(visitor)
-	if !known {
-		limiter = perHour(m.Rate)
-		if before, found, _ := m.visitors.PeekOrAdd(visitor, limiter); found {
-			limiter = before
-		}
-	}
-	if limiter.AllowN(m.Kernel.Now(), 1) {
+	if m.visitors.Of(transport.ClientKey(visitor)).AllowN(m.Kernel.Now(), 1) {
 		return nil
 	}
 	return &errs.Error{

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/framework/internal/objectlock"
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -57,7 +57,7 @@ type Manager struct {
 	at                 routes
 	stations           func() []id.Station // see Connect; nil on a standalone station
 	spread             bool
-	visitors           *lru.Cache[netip.Addr, *rate.Limiter]
+	visitors           perclient.Table[netip.Addr, *rate.Limiter]
 	settling, indexing objectlock.Table // see settleHere and reindex
 
 	mu      sync.Mutex
@@ -81,12 +81,9 @@ type script struct {
 
 // New returns a Manager that visits no instances until Start is called.
 func New(o Options) *Manager {
-	visitors, err := lru.New[netip.Addr, *rate.Limiter](maxVisitors)
-	if err != nil {
-		panic(err) // fails only if the size is not positive
-	}
-	m := &Manager{Options: o, visitors: visitors, scripts: map[id.Object]*script{}, quotas: map[id.Object]*quota{}}
+	m := &Manager{Options: o, scripts: map[id.Object]*script{}, quotas: map[id.Object]*quota{}}
 	m.copies = map[id.Object]*logCopies{}
+	m.visitors = perclient.New[netip.Addr](maxVisitors, func() *rate.Limiter { return perHour(m.Rate) })
 	m.at = newRoutes(m, nil)
 	return m
 }

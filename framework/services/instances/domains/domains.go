@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/perclient"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -76,7 +77,7 @@ type Verifier struct {
 
 	// Each cause of lookups has its own budget, so a tenant can verify its domain during a flood.
 	requests, handshakes, tenants *rate.Limiter
-	clients                       *lru.Cache[any, *rate.Limiter] // by address or tenant
+	clients                       perclient.Table[any, *rate.Limiter] // by address or tenant
 }
 
 // miss is a lookup that found no tenant.
@@ -89,7 +90,7 @@ type miss struct {
 func New(o Options) *Verifier {
 	v := &Verifier{Options: o, requests: perSecond(totalRate), handshakes: perSecond(totalRate), tenants: perSecond(totalRate)}
 	v.misses, _ = lru.New[string, miss](maxTracked) // fails only if the size is not positive
-	v.clients, _ = lru.New[any, *rate.Limiter](maxTracked)
+	v.clients = perclient.New[any](maxTracked, func() *rate.Limiter { return perSecond(clientRate) })
 	v.load()
 	return v
 }
@@ -127,14 +128,7 @@ func (v *Verifier) isAvailable(ctx context.Context, host string) (bool, error) {
 	return site == "" && err == nil, err
 }
 
-func (v *Verifier) allow(client any) bool {
-	limiter, known := v.clients.Get(client)
-	if !known {
-		limiter = perSecond(clientRate)
-		v.clients.Add(client, limiter)
-	}
-	return limiter.Allow()
-}
+func (v *Verifier) allow(client any) bool { return v.clients.Of(client).Allow() }
 
 // find returns the tenant of an available name. It looks up an unverified name only if allow returns true.
 func (v *Verifier) find(ctx context.Context, host string, allow func() bool) (id.Object, error) {
