@@ -229,8 +229,6 @@ type mount struct {
 	Script id.Object `json:"script"`
 }
 
-func (t mount) includes(name id.Object) bool { return instance.Selector(t.Tenant).Has(name) }
-
 // unmount deletes a deleted tenant's instances of one script, at that script's home. It includes those that do not exist, because they can
 // still have undelivered messages, listeners or a VM.
 func (m *Manager) unmount(ctx context.Context, _ id.Object, t mount) error {
@@ -241,15 +239,11 @@ func (m *Manager) unmount(ctx context.Context, _ id.Object, t mount) error {
 	if err != nil {
 		return err
 	}
-	err = eachStored(ctx, m.Directory(), instance.MountedPrefix(t.Script, t.Tenant), func(info storage.ObjectInfo) error {
-		if t.includes(info.Object) {
-			names = append(names, info.Object)
-		}
-		return nil
-	})
+	stored, err := m.storedMounted(ctx, t.Tenant, func(storage.ObjectInfo) bool { return true }, t.Script)
 	if err != nil {
 		return err
 	}
+	names = append(names, stored...)
 	slices.Sort(names)
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(visitors)

@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -152,7 +153,8 @@ func (m *Manager) loaded(ctx context.Context, t mount) ([]id.Object, error) {
 }
 
 func (m *Manager) loadedHere(_ context.Context, _ id.Station, t mount) ([]id.Object, error) {
-	return slices.DeleteFunc(m.Kernel.LoadedInstances(t.Script), func(name id.Object) bool { return !t.includes(name) }), nil
+	foreign := func(name id.Object) bool { return !instance.Selector(t.Tenant).Has(name) }
+	return slices.DeleteFunc(m.Kernel.LoadedInstances(t.Script), foreign), nil
 }
 
 // QueryIndex implements kernel.Options.QueryIndex. It uses gob, because JSON has no infinite sums and would alter invalid UTF-8.

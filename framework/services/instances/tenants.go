@@ -3,6 +3,7 @@ package instances
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -15,14 +16,21 @@ import (
 )
 
 // Mounted returns a tenant's existing instances of the given scripts. If tenant is empty, it returns the instances without a tenant.
-func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.Object) (names []id.Object, err error) {
+func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.Object) ([]id.Object, error) {
+	return m.storedMounted(ctx, tenant, instance.Exists, scripts...)
+}
+
+// storedMounted is like Mounted, but lets includes choose among all stored instances, whether or not they exist.
+func (m *Manager) storedMounted(
+	ctx context.Context, tenant id.Object, includes func(storage.ObjectInfo) bool, scripts ...id.Object,
+) (names []id.Object, err error) {
 	for _, script := range scripts {
 		prefix := instance.Prefix(script)
 		if tenant != "" {
 			prefix = instance.MountedPrefix(script, tenant)
 		}
 		err := eachStored(ctx, m.Directory(), prefix, func(info storage.ObjectInfo) error {
-			if owner, _ := info.Object.Tenant(); owner == tenant && instance.Exists(info) {
+			if owner, _ := info.Object.Tenant(); owner == tenant && includes(info) {
 				names = append(names, info.Object)
 			}
 			return nil
@@ -50,20 +58,16 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 	if !s.Tenants {
 		return nil
 	}
-	check := func(info storage.ObjectInfo) error {
-		if instance.Exists(info) || !instance.Selector(tenant).Has(info.Object) {
-			return nil
+	remnants, err := m.storedMounted(ctx, tenant, func(info storage.ObjectInfo) bool { return !instance.Exists(info) }, s.Mounts...)
+	for _, name := range slices.Insert(remnants, 0, tenant) {
+		row, err := storage.FirstKey(ctx, m.Directory().State, storage.StateQuery{Object: name, Prefix: keyspace.Outbox})
+		if err != nil {
+			return err
 		}
-		row, err := storage.FirstKey(ctx, m.Directory().State, storage.StateQuery{Object: info.Object, Prefix: keyspace.Outbox})
 		if row.Key != "" {
-			err = errs.New(errs.Conflict, model.InstanceDeleting,
-				"An earlier tenant named %q has undelivered messages. See \"station jobs ls %s\".", tenant, info.Object)
+			return errs.New(errs.Conflict, model.InstanceDeleting,
+				"An earlier tenant named %q has undelivered messages. See \"station jobs ls %s\".", tenant, name)
 		}
-		return err
-	}
-	err := check(storage.ObjectInfo{Object: tenant})
-	for _, script := range s.Mounts {
-		err = cmp.Or(err, eachStored(ctx, m.Directory(), instance.MountedPrefix(script, tenant), check))
 	}
 	return err
 }
