@@ -132,11 +132,14 @@ func (e Editor) remove(ctx context.Context, at location) error {
 	if err := e.m.checkData(ctx, s, terms{}); err != nil {
 		return err
 	}
-	e.m.logNotes(Plan{*s}.Notes(false))
 	if at.module != "" {
 		e.m.modules.edited = true
 	}
-	return e.m.takeOut(ctx, at.object)
+	if err := e.m.takeOut(ctx, at.object); err != nil {
+		return err
+	}
+	e.m.logNotes(Plan{*s}.Notes(false))
+	return nil
 }
 
 // checkBase returns an error unless an edit is based on the newest code and can be stored now. The caller holds the object's lock.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
+	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -317,5 +318,24 @@ func TestRemovalLogsAnUnsavedEdit(t *testing.T) {
 	b.WantGone("a")
 	if got := b.Entries("a"); !strings.Contains(got, "function GET( end") {
 		t.Errorf("the log lacks the content of the removed file:\n%s", got)
+	}
+}
+
+// TestFailedRemovalStrandsNothing checks that the station warns of stranded jobs only for the attempt that removes the script.
+func TestFailedRemovalStrandsNothing(t *testing.T) {
+	b := newWorkspace(t, "a.lua", `function GET() schedule.after(3600, "f") return "ok" end function f() end`, "b.lua", returns("b"))
+	b.WantServed("a", "ok")
+	b.Before.Store(new(hook(func(batch []storage.Commit) error {
+		if batch[0].Object != reserved.Prefix+"scripts" {
+			return nil
+		}
+		b.Before.Store(nil)
+		return errs.New(errs.Unavailable, "", "Storage is down.")
+	})))
+	b.Must(os.Remove(b.Path("a.lua")))
+	b.Until("the script is removed", func() bool { return b.PathOf("a") == "" })
+	b.Settle()
+	if n := strings.Count(b.Output.String(), "1 waiting job cannot run"); n != 1 {
+		t.Errorf("got %d warnings, want 1:\n%s", n, b.Output)
 	}
 }
