@@ -102,10 +102,10 @@ func (r *Runner) TestObjects(scope token.Scope, plan Plan) scripttest.Objects {
 func Isolated(scripts map[id.Object]*luahost.VM) *Manager {
 	o := New(Options{Log: slog.New(slog.DiscardHandler)})
 	for script, vm := range scripts {
-		s := Served{Source: model.Source{Object: script, Version: 1}, Script: &Script{Limits: vm.Limits()}, Shares: true}
+		s := Served{Source: model.Source{Object: script, Version: 1}, Shares: true}
+		s.Script = &Script{mayHaveInstances: true, mayHaveMounts: true}
 		s.Script.declared.Store(o.Access.Read(vm))
 		policy, err := vm.Instances()
-		s.Script.mayHaveInstances, s.Script.mayHaveMounts = true, true
 		s.Script.instances.Store(&instancesResult{policy, err})
 		o.put(s)
 	}
