@@ -108,8 +108,8 @@ type healthRequest struct {
 // healthReport is a station's response to a health request.
 type healthReport struct {
 	Reasons []health.Reason     `json:"reasons"`
-	Alerts  *alert.Memory       `json:"alerts"`  // nil if alerts are not configured
-	Secrets health.SecretHashes `json:"secrets"` // nil if the station runs an earlier version
+	Alerts  *alert.Memory       `json:"alerts"` // nil if alerts are not configured
+	Secrets health.SecretHashes `json:"secrets"`
 }
 
 func (v *Views) localHealth(ctx context.Context, r healthRequest) healthReport {
@@ -141,9 +141,7 @@ func (v *Views) gatherReasons(ctx context.Context) ([]health.Reason, map[id.Stat
 		if t.Alerts != nil && station != v.Station {
 			memories[station] = *t.Alerts
 		}
-		if t.Secrets != nil {
-			secrets[station] = t.Secrets
-		}
+		secrets[station] = t.Secrets
 	}
 	return append(reasons, health.SecretsReasons(secrets)...), memories
 }
