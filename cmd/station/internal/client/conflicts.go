@@ -1,7 +1,6 @@
 package client
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -50,17 +49,11 @@ func conflictFlags() *pflag.FlagSet {
 
 // conflicts returns the station's response, both raw and decoded. It warns if the list may be incomplete.
 func (c *call) conflicts() (listed page, all apitypes.ConflictList, err error) {
-	listed, err = c.allPages(conflictsPath, "conflicts")
-	if err != nil {
-		return listed, all, err
-	}
-	if err := json.Unmarshal(listed.response, &all); err != nil {
-		return listed, all, c.noStation("%w", err)
-	}
+	listed, err = c.decodePages(conflictsPath, "conflicts", &all)
 	for _, station := range all.MissingStations {
 		c.warn(fmt.Sprintf("the station %q is not responding, so its conflicts are not included", station))
 	}
-	return listed, all, nil
+	return listed, all, err
 }
 
 // selectConflicts returns the conflicts that the argument or --all selects. Those of mounted instances come last, because another

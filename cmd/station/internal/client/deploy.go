@@ -1,8 +1,6 @@
 package client
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -105,16 +103,13 @@ func printDeployments(c *call) error {
 	if len(c.args) > 0 {
 		return printDeployment(c)
 	}
-	all, err := c.allPages(release.DeploymentsPath, "deployments")
+	var list apitypes.DeploymentList
+	all, err := c.decodePages(release.DeploymentsPath, "deployments", &list)
 	if err != nil {
 		return err
 	}
 	if c.text("output") == cli.JSON {
-		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.response, '\n')))
-	}
-	var list apitypes.DeploymentList
-	if err := json.Unmarshal(all.response, &list); err != nil {
-		return c.noStation("%w", err)
+		return c.printList(all, "")
 	}
 	if c.text("output") == cli.Table {
 		fmt.Fprintf(c.ErrOrStderr(), "Deployments on %s\n", c.at)

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -106,21 +105,10 @@ func manageJobOf(c *call, object string) error {
 
 // jobSummaries returns the objects that have jobs. It prints a warning if the station is not running jobs at all.
 func jobSummaries(c *call) ([]apitypes.JobSummary, error) {
-	var all []apitypes.JobSummary
-	for p, err := range c.pages(jobsPath, "objects") {
-		if err != nil {
-			return nil, err
-		}
-		var list apitypes.JobSummaryList
-		if err := json.Unmarshal(p.response, &list); err != nil {
-			return nil, c.noStation("%w", err)
-		}
-		if len(all) == 0 {
-			c.warn(list.DisabledReason)
-		}
-		all = append(all, list.Objects...)
-	}
-	return all, nil
+	var list apitypes.JobSummaryList
+	_, err := c.decodePages(jobsPath, "objects", &list)
+	c.warn(list.DisabledReason)
+	return list.Objects, err
 }
 
 func listJobs(c *call) error {

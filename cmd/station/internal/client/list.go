@@ -94,6 +94,18 @@ func (c *call) allPages(path, name string) (all page, err error) {
 	return all, nil
 }
 
+// decodePages is like allPages, but also decodes the merged response into result.
+func (c *call) decodePages(path, name string, result any) (page, error) {
+	all, err := c.allPages(path, name)
+	if err != nil {
+		return all, err
+	}
+	if err := json.Unmarshal(all.response, result); err != nil {
+		return all, c.noStation("%w", err)
+	}
+	return all, nil
+}
+
 // list fetches and prints a list.
 func (c *call) list(path, name, columns string) error {
 	all, err := c.allPages(path, name)
