@@ -93,11 +93,9 @@ func (c *call) runBackupTask(path string) (before, after apitypes.BackupStatus, 
 		return before, after, err
 	}
 	for pause := 50 * time.Millisecond; ; pause = min(2*pause, time.Second) {
-		select {
-		case <-c.Context().Done():
+		if err := c.pause(pause); err != nil {
 			c.warn("the task continues on the station")
-			return before, after, c.Context().Err()
-		case <-time.After(pause):
+			return before, after, err
 		}
 		after = apitypes.BackupStatus{}
 		if err := c.getJSON(backupsPath+"/status", &after); err != nil || after.Running == "" {

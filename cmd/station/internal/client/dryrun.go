@@ -124,12 +124,7 @@ func (c *call) doOrPrint(r request, result any) error {
 	if c.text("output") != cli.JSON {
 		return c.do(r, result)
 	}
-	resp, err := c.open(r)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close() //nolint:errcheck // read-only
-	return cli.PrintJSON(c.OutOrStdout(), resp.Body)
+	return c.showWith(r, cli.PrintJSON)
 }
 
 // replyOf parses a --reply value of the form [STATUS] BODY.
