@@ -43,11 +43,7 @@ func listBackups(c *call) error {
 func backupTime(b *apitypes.Backup) string { return time.Time(b.Timestamp).UTC().Format(time.RFC3339) }
 
 func runBackup(c *call) error {
-	path := backupsPath
-	if c.is("force") {
-		path = query(path, "force", "true")
-	}
-	before, after, err := c.runBackupTask(path)
+	before, after, err := c.runBackupTask(c.withSwitches(backupsPath, "force"))
 	switch {
 	case err != nil:
 		return err

@@ -13,14 +13,10 @@ import (
 
 // printCalls lists an object's recent calls or, given a request ID, shows the matching calls in full.
 func printCalls(c *call) error {
-	var parameters []string
-	if c.is("errors") {
-		parameters = append(parameters, "errors", "true")
-	}
+	path := c.withSwitches(c.object+"/calls", "errors")
 	if c.arg(1) != "" {
-		parameters = append(parameters, "request_id", c.arg(1))
+		path = query(path, "request_id", c.arg(1))
 	}
-	path := query(c.object+"/calls", parameters...)
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}

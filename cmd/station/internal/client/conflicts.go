@@ -29,11 +29,7 @@ var conflictCommands = []command{
 	{"apply", "all force yes", func(c *call) error {
 		c.warn("applying writes keys and files without running the script, so it " +
 			"can break the script's rules, such as one booking per seat")
-		suffix := "/apply"
-		if c.is("force") {
-			suffix += "?force=true"
-		}
-		return c.resolveConflicts("Apply", "Applied", http.MethodPost, suffix)
+		return c.resolveConflicts("Apply", "Applied", http.MethodPost, c.withSwitches("/apply", "force"))
 	}},
 	{"discard", "all yes", func(c *call) error {
 		return c.resolveConflicts("Permanently discard", "Discarded", http.MethodDelete, "")

@@ -98,11 +98,7 @@ func (c *call) restoreQuery() (path string, once bool, err error) {
 		}
 		path = query(path, "as", c.text("as"))
 	}
-	for _, flag := range []string{"discard", "force"} {
-		if c.is(flag) {
-			path = query(path, flag, "true")
-		}
-	}
+	path = c.withSwitches(path, "discard", "force")
 	switch {
 	case c.Flags().Changed("from") == c.Flags().Changed("backup"):
 		return "", false, cli.Usage(`specify either --from FILE or --backup TIME|latest|ID; to take back wrong writes, use "station undo"`)

@@ -67,6 +67,16 @@ func (c *call) withFlags(path string, names ...string) string {
 	return path
 }
 
+// withSwitches is like withFlags for boolean flags. It omits those that are false, and replaces hyphens with underscores.
+func (c *call) withSwitches(path string, names ...string) string {
+	for _, name := range names {
+		if c.is(name) {
+			path = query(path, strings.ReplaceAll(name, "-", "_"), "true")
+		}
+	}
+	return path
+}
+
 // queryPath returns the API path of a query operation, with the parameters that select and sort rows.
 func (c *call) queryPath(operation string) (string, error) {
 	path := query(c.object+"/state/"+operation, "prefix", c.arg(1))
