@@ -3,7 +3,6 @@ package stationtest
 import (
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -22,12 +21,7 @@ func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	t.Helper()
 	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
 		body := fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)
-		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/api/cluster/move", strings.NewReader(body))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header.Set("Content-Type", "application/json")
-		a := c.send(r)
+		a := c.Request(http.MethodPost, c.Running()[0], "/api/cluster/move", body)
 		if a.Status != http.StatusOK {
 			t.Logf("move failed: %d %s", a.Status, a.Body)
 		}
@@ -252,23 +246,7 @@ func (c *Cluster) Request(method string, m *Member, path, body string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	return c.send(r)
-}
-
-// send sends a prepared request.
-func (c *Cluster) send(r *http.Request) Result {
-	resp, err := c.Client.Do(r)
-	if err != nil {
-		return Result{Body: err.Error()}
-	}
-	defer func() { _ = resp.Body.Close() }() // nothing to do if closing fails
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return Result{Body: err.Error()}
-	}
-	var v struct{ Count int }
-	_ = json.Unmarshal(text, &v) // Count stays 0 unless the body is a JSON object
-	return Result{Status: resp.StatusCode, Body: string(text), Count: v.Count}
+	return send(c.Client, r)
 }
 
 // Retryable reports whether a request may be sent again.

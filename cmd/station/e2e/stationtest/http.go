@@ -25,20 +25,9 @@ import (
 // Fetch sends a request, checks the status, and returns the response body.
 func (s *Station) Fetch(method, path string, body io.Reader, want int) []byte {
 	s.T.Helper()
-	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	res, err := NewClient(s.T).Do(req)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
-	b, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode != want {
-		s.T.Fatalf("%s %s: %d %.200q, %v; want %d", method, path, res.StatusCode, b, err, want)
-	}
-	return b
+	var b bytes.Buffer
+	s.transfer(&b, method, path, body, want)
+	return b.Bytes()
 }
 
 // BundledResponse is the response of a bundled object.
@@ -60,25 +49,11 @@ func (s *Station) CallBundled(c *http.Client, method, object, query string, requ
 			s.T.Fatal(err)
 		}
 	}
-	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+"/objects/"+object+query, bytes.NewReader(body))
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	if len(body) > 0 {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	resp, err := c.Do(req)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	data, err := io.ReadAll(resp.Body)
-	if closeErr := resp.Body.Close(); err != nil || closeErr != nil {
-		s.T.Fatal(err, closeErr)
-	}
-	a := BundledResponse{Code: resp.StatusCode, Body: string(data)}
+	r := Send(s.T, c, method, s.URL+"/objects/"+object+query, string(body), map[string]string{"Content-Type": "application/json"})
+	a := BundledResponse{Code: r.Status, Body: r.Body}
 	if a.Code == http.StatusOK {
-		if err := json.Unmarshal(data, &a); err != nil {
-			s.T.Fatalf("%s %s: %v in %s", method, object, err, data)
+		if err := json.Unmarshal([]byte(r.Body), &a); err != nil {
+			s.T.Fatalf("%s %s: %v in %s", method, object, err, r.Body)
 		}
 	}
 	return a
@@ -180,6 +155,14 @@ func OneShotClient() *http.Client {
 // Exchange sends a request, checks the status (0 means 200 or 201), and returns a hash of the response body.
 func (s *Station) Exchange(method, path string, body io.Reader, want int, headers ...string) string {
 	s.T.Helper()
+	h := sha256.New()
+	s.transfer(h, method, path, body, want, headers...)
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// transfer is like Exchange, but copies the response body to w.
+func (s *Station) transfer(w io.Writer, method, path string, body io.Reader, want int, headers ...string) {
+	s.T.Helper()
 	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
 	if err != nil {
 		s.T.Fatal(err)
@@ -194,25 +177,14 @@ func (s *Station) Exchange(method, path string, body io.Reader, want int, header
 		s.T.Fatal(err)
 	}
 	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
-	h := sha256.New()
-	var text strings.Builder
-	_, err = io.Copy(io.MultiWriter(h, &capped{&text}), res.Body)
 	ok := res.StatusCode == want || want == 0 && (res.StatusCode == http.StatusOK || res.StatusCode == http.StatusCreated)
-	if err != nil || !ok {
-		s.T.Fatalf("%s %s: %d %.200q, %v", method, path, res.StatusCode, text.String(), err)
+	if !ok {
+		text, err := io.ReadAll(io.LimitReader(res.Body, 1000))
+		s.T.Fatalf("%s %s: %d %q, %v; want %d", method, path, res.StatusCode, text, err, want)
 	}
-	return hex.EncodeToString(h.Sum(nil))
-}
-
-// capped is a writer that keeps only the first bytes written to it.
-type capped struct{ *strings.Builder }
-
-// Write implements io.Writer.
-func (c *capped) Write(p []byte) (int, error) {
-	if c.Len() < 1000 {
-		_, _ = c.Builder.Write(p[:min(len(p), 1000)]) // cannot fail
+	if _, err := io.Copy(w, res.Body); err != nil {
+		s.T.Fatalf("%s %s: %v", method, path, err)
 	}
-	return len(p), nil
 }
 
 // WriteNew writes a file, and fails if it already exists.

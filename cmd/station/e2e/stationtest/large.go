@@ -30,19 +30,9 @@ end`
 // Restore restores a backup, and fails the test unless that succeeds. The query is empty or starts with "?".
 func (s *Station) Restore(query string, backup io.Reader) {
 	s.T.Helper()
-	req, err := http.NewRequestWithContext(s.T.Context(), http.MethodPut, s.URL+"/api/restore"+query, backup)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	c := NewClient(s.T)
-	c.Timeout = 10 * time.Minute // large transfers can be slow
-	res, err := c.Do(req)
-	if err != nil {
-		s.T.Fatal(err)
-	}
-	defer func() { _ = res.Body.Close() }() // nothing to do if closing fails
-	if events, err := io.ReadAll(res.Body); err != nil || !strings.Contains(string(events), `"result"`) {
-		s.T.Fatalf("the restore failed: %d %s, %v", res.StatusCode, events, err)
+	events := string(s.Fetch(http.MethodPut, "/api/restore"+query, backup, http.StatusOK))
+	if !strings.Contains(events, `"result"`) {
+		s.T.Fatalf("the restore failed: %s", events)
 	}
 }
 

@@ -338,6 +338,11 @@ func Get(ctx context.Context, c *http.Client, url string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
+	return send(c, req)
+}
+
+// send is like Get for any request.
+func send(c *http.Client, req *http.Request) Result {
 	resp, err := c.Do(req)
 	if err != nil {
 		return Result{Body: err.Error()}
@@ -347,12 +352,9 @@ func Get(ctx context.Context, c *http.Client, url string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	a := Result{Status: resp.StatusCode, Body: string(body)}
 	var v struct{ Count int }
-	if a.Status == http.StatusOK && json.Unmarshal(body, &v) == nil {
-		a.Count = v.Count
-	}
-	return a
+	_ = json.Unmarshal(body, &v) // Count stays 0 unless the body is a JSON object
+	return Result{Status: resp.StatusCode, Body: string(body), Count: v.Count}
 }
 
 // NewClient returns an HTTP client with its own connection pool.
