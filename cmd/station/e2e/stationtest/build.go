@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync"
+	"testing"
 )
 
 // buildDir holds the programs that this process builds. Main creates and removes it.
@@ -23,6 +24,16 @@ var Binary = sync.OnceValues(func() (string, error) {
 	}
 	return Build("./cmd/station")
 })
+
+// program is like Binary, but fails the test on an error.
+func program(t *testing.T) string {
+	t.Helper()
+	path, err := Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
 
 // Build builds a main package in the checkout and returns the executable's path.
 // It uses "go run" because that command caches the linked program, whereas "go build" would link it again for every test package.

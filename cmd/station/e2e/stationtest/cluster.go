@@ -92,22 +92,18 @@ func (c *Cluster) Add(t *testing.T) *Member {
 // Start starts or restarts a member's station.
 func (c *Cluster) Start(t *testing.T, m *Member) {
 	t.Helper()
-	path, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	flags := c.Flags
 	if flags == nil {
 		flags = raftFlags
 	}
-	cmd := exec.Command(path, append([]string{"serve", "--listen", "127.0.0.1:0"}, flags(m)...)...)
+	cmd := exec.Command(program(t), append([]string{"serve", "--listen", "127.0.0.1:0"}, flags(m)...)...)
 	cmd.Dir = m.Dir
 	cmd.Env = append(os.Environ(), c.Env...)
-	m.Process, err = Run(cmd)
+	now, err := Run(cmd)
 	if err != nil {
 		t.Fatal(err)
 	}
-	now := m.Process
+	m.Process = now
 	m.At.Store(&now.URL)
 	c.T.Cleanup(func() {
 		now.Kill()

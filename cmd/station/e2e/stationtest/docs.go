@@ -110,15 +110,11 @@ var anyURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 // RunCommands runs shell commands in dir and returns their output. Any "station" command among them connects to s.
 func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 	t.Helper()
-	path, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // in case a command hangs
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", anyURL.ReplaceAllString(lines, s.URL))
 	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	cmd.Env = append(os.Environ(), "STATION_URL="+s.URL, fmt.Sprintf("PATH=%s:%s", filepath.Dir(path), os.Getenv("PATH")))
+	cmd.Env = append(os.Environ(), "STATION_URL="+s.URL, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
@@ -196,11 +192,7 @@ func WorkDir(t *testing.T) (work, folder string) {
 // LaunchIn runs a station that keeps its scripts and data in the given folder.
 func LaunchIn(t *testing.T, work string) *Station {
 	t.Helper()
-	path, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(path, "serve", "--listen", "127.0.0.1:0")
+	cmd := exec.Command(program(t), "serve", "--listen", "127.0.0.1:0")
 	cmd.Dir = work
 	return Launch(t, cmd)
 }
@@ -213,14 +205,10 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 		return firstEvent(t, stream)
 	}
 	file := strings.HasPrefix(line, "cat ")
-	station, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	Until(t, line, func() bool {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(station), os.Getenv("PATH")))
+		cmd.Env = append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))
 		text, err := cmd.CombinedOutput()
 		if err != nil && !file {
 			t.Fatalf("%s: %v\n%s", line, err, text)

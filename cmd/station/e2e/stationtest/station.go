@@ -27,11 +27,7 @@ import (
 // ServeCommand returns a command that serves the given folders on a free port.
 func ServeCommand(t *testing.T, scripts, data string) *exec.Cmd {
 	t.Helper()
-	path, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return exec.Command(path, "serve", "--data", data, "--scripts", scripts, "--listen", "127.0.0.1:0")
+	return exec.Command(program(t), "serve", "--data", data, "--scripts", scripts, "--listen", "127.0.0.1:0")
 }
 
 // Connections is the number of concurrent connections in tests that generate load.
@@ -418,12 +414,8 @@ func (s *Station) GetJSON(path string, v any) {
 // FollowLogs runs "station logs -f" until the test ends, and returns the buffer that receives its output.
 func FollowLogs(t *testing.T, url string) *LockedBuffer {
 	t.Helper()
-	path, err := Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	out := new(LockedBuffer)
-	cmd := exec.Command(path, "logs", "-f", "-n", "0", "-o", "json", "--url", url)
+	cmd := exec.Command(program(t), "logs", "-f", "-n", "0", "-o", "json", "--url", url)
 	cmd.Stdout = out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
