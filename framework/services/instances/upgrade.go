@@ -150,14 +150,21 @@ func (m *Manager) Imported(ctx context.Context, name id.Object) error {
 		return nil
 	})
 	err = cmp.Or(err, m.at.recount(ctx, name.Script(), none{}))
+	if err == nil {
+		m.CatchUp(ctx, name)
+	}
+	return err
+}
+
+// CatchUp upgrades an instance whose data has gone back to an earlier time, because no visit would. It ignores other objects.
+func (m *Manager) CatchUp(ctx context.Context, name id.Object) {
 	p, _ := m.Policy(name.Script()) // a script that does not load cannot upgrade anything
-	if err != nil || p == nil {
-		return err
+	if p == nil || !name.IsInstance() {
+		return
 	}
 	if err := m.upgradeInstance(ctx, name, targetOf(p), false); err != nil { // its next call tries again
-		m.Log.Warn("cannot update an imported instance", "object", name, "error", err)
+		m.Log.Warn("cannot update a restored or reverted instance", "object", name, "error", err)
 	}
-	return nil
 }
 
 // upgradeLoop upgrades a script's instances until all are up to date, the script moves to another station, or ctx ends.
