@@ -8,11 +8,8 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
@@ -24,6 +21,8 @@ type shopState struct {
 	LastNumber                int `json:"last_number"`
 	Orders                    map[string]struct{ Number, Count, Format int }
 	Shipped, Sent, Received   map[string]int
+	Asked                     map[string]int
+	Answers                   map[string]shopAnswer
 }
 
 // check returns an error if the shop violates an invariant that holds after each of its transactions.
@@ -52,6 +51,11 @@ func (shop shopState) check() error {
 	if shop.Misplaced > 0 {
 		errs = append(errs, fmt.Errorf("%d transfers were lost, repeated or reordered", shop.Misplaced))
 	}
+	for id, answer := range shop.Answers {
+		if !answer.valid() || shop.Asked[id] != 1 {
+			errs = append(errs, fmt.Errorf("question %s was asked %d times, and has the answer %+v", id, shop.Asked[id], answer))
+		}
+	}
 	return errors.Join(errs[:min(len(errs), 5)]...)
 }
 
@@ -67,15 +71,18 @@ func (shop shopState) has(w shopWrite) bool {
 	if w.kind == "transfers" {
 		return shop.Sent[w.id] > 0
 	}
+	if w.kind == "questions" {
+		return shop.Asked[w.id] > 0
+	}
 	order, found := shop.Orders[w.id]
 	return found && (w.kind != "orders" || w.outcome != applied || order.Number == w.count)
 }
 
 // ledgerState is the response of the ledger's GET handler.
 type ledgerState struct {
-	Orders, Sold, Carts int
-	Index               map[string]int
-	Shops               []string
+	Orders, Sold, Carts, Chats int
+	Index                      map[string]int
+	Shops                      []string
 }
 
 // get decodes the response to a GET request. Any status but 200 is an error.
@@ -87,9 +94,11 @@ func (s *shopRun) get(url string, v any) error {
 	return json.Unmarshal([]byte(r.Body), v)
 }
 
-// readAll reads the ledger and all shops that it lists.
-func (s *shopRun) readAll() (ledger ledgerState, shops map[string]shopState, err error) {
-	url := s.Members[s.random.IntN(len(s.Members))].URL + "/objects/"
+func (s *shopRun) anyStation() string { return *s.Members[s.random.IntN(len(s.Members))].At.Load() }
+
+// readAll reads the ledger and all shops that it lists, through the station with the given URL.
+func (s *shopRun) readAll(station string) (ledger ledgerState, shops map[string]shopState, err error) {
+	url := station + "/objects/"
 	if err := s.get(url+"ledger", &ledger); err != nil {
 		return ledger, nil, err
 	}
@@ -111,29 +120,36 @@ func (s *shopRun) verify() {
 		counts[w.kind+" "+string(w.outcome)]++
 	}
 	s.t.Logf("%v; %d shops, %d releases, %d backups", counts, len(s.shops), s.live.Load(), len(s.backups))
+	defer s.verifyProvider()
 	if s.lossy {
 		s.verifyConflicts()
 		return
 	}
+	s.verifyBackups() // first, because interrupted long requests need some time to end
 	s.verifyInvariants()
-	s.verifyBackups()
 }
 
-func (s *shopRun) verifyInvariants() {
-	var shops map[string]shopState
-	stationtest.Eventually(s.t, "all messages and jobs are done", func() error {
-		ledger, all, err := s.readAll()
+// awaitSettled waits until checkSettled passes, and returns the shops.
+func (s *shopRun) awaitSettled(what string, writes []shopWrite, station func() string) (shops map[string]shopState) {
+	stationtest.Eventually(s.t, what, func() error {
+		time.Sleep(400 * time.Millisecond) // reading everything is expensive
+		ledger, all, err := s.readAll(station())
 		if err != nil {
 			return err
 		}
 		shops = all
 		for name, shop := range shops {
 			if err := shop.check(); err != nil {
-				s.t.Fatalf("%s: %v", name, err)
+				s.t.Fatalf("while waiting until %s: %s: %v", what, name, err)
 			}
 		}
-		return s.checkSettled(ledger, shops)
+		return checkSettled(ledger, shops, writes)
 	})
+	return shops
+}
+
+func (s *shopRun) verifyInvariants() {
+	shops := s.awaitSettled("all messages and jobs are done", s.writes, s.anyStation)
 	for _, name := range s.shops {
 		if release := int64(shops[name].Release); release < s.live.Load() {
 			s.t.Errorf("%s runs release %d, but release %d was acknowledged", name, release, s.live.Load())
@@ -155,12 +171,15 @@ func (s *shopRun) verifyInvariants() {
 }
 
 // checkSettled returns an error if the shops violate an invariant that holds once all background work is done.
-func (s *shopRun) checkSettled(ledger ledgerState, shops map[string]shopState) error {
+func checkSettled(ledger ledgerState, shops map[string]shopState, writes []shopWrite) error {
 	want := ledgerState{Index: map[string]int{}}
 	sent, received := map[string]int{}, map[string]int{}
 	for name, shop := range shops {
 		if len(shop.Shipped) != len(shop.Orders) {
 			return fmt.Errorf("%s has shipped %d of %d orders", name, len(shop.Shipped), len(shop.Orders))
+		}
+		if len(shop.Answers) != len(shop.Asked) {
+			return fmt.Errorf("%s has answers to %d of %d questions", name, len(shop.Answers), len(shop.Asked))
 		}
 		for _, order := range shop.Orders {
 			want.Orders++
@@ -170,8 +189,8 @@ func (s *shopRun) checkSettled(ledger ledgerState, shops map[string]shopState) e
 		maps.Copy(sent, shop.Sent)
 		maps.Copy(received, shop.Received)
 	}
-	for _, w := range s.writes {
-		if w.kind == "checkout" && w.outcome == applied && !shops[w.shop].has(w) {
+	for _, w := range writes {
+		if w.byMessage() && w.outcome == applied && !shops[w.shop].has(w) {
 			return fmt.Errorf("%+v has not arrived", w)
 		}
 	}
@@ -182,8 +201,8 @@ func (s *shopRun) checkSettled(ledger ledgerState, shops map[string]shopState) e
 		return fmt.Errorf("the ledger has %d orders of %d items, want %d of %d", ledger.Orders, ledger.Sold, want.Orders, want.Sold)
 	case !maps.Equal(ledger.Index, want.Index):
 		return fmt.Errorf("the index is %v, want %v", ledger.Index, want.Index)
-	case ledger.Carts > 0:
-		return fmt.Errorf("%d carts have not expired", ledger.Carts)
+	case ledger.Carts+ledger.Chats > 0:
+		return fmt.Errorf("%d carts and %d chats have not expired", ledger.Carts, ledger.Chats)
 	}
 	return nil
 }
@@ -191,7 +210,7 @@ func (s *shopRun) checkSettled(ledger ledgerState, shops map[string]shopState) e
 // verifyConflicts checks that the replicas converge, and that each acknowledged order and transfer is in its shop or in a conflict.
 func (s *shopRun) verifyConflicts() {
 	stationtest.Eventually(s.t, "each acknowledged write is present or kept as a conflict", func() error {
-		ledger, shops, err := s.readAll()
+		ledger, shops, err := s.readAll(s.anyStation())
 		if err != nil {
 			return err
 		}
@@ -208,7 +227,7 @@ func (s *shopRun) verifyConflicts() {
 		}
 		for _, w := range s.writes {
 			present := shops[w.shop].has(w) || kept[w.shop+" order:"+w.id] || kept[w.shop+" sent:"+w.id]
-			if w.kind != "checkout" && w.outcome != unknown && present != (w.outcome == applied) {
+			if !w.byMessage() && w.outcome != unknown && present != (w.outcome == applied) {
 				return fmt.Errorf("the cluster disagrees with its client about %+v", w)
 			}
 		}
@@ -235,63 +254,4 @@ func (s *shopRun) conflictKeys() (map[string]bool, error) {
 		}
 	}
 	return kept, nil
-}
-
-// verifyBackups restores a few complete backups on empty stations. Each shop must be consistent in itself, and have every write that was
-// acknowledged before the backup began.
-func (s *shopRun) verifyBackups() {
-	binary, err := stationtest.Binary()
-	s.must(err)
-	restored := 0
-	for _, i := range s.random.Perm(len(s.backups)) {
-		work := s.t.TempDir()
-		s.must(os.WriteFile(filepath.Join(work, "backup.tar"), []byte(s.backups[i].archive), 0o600))
-		verify := exec.Command(binary, "backup", "verify", filepath.Join(work, "backup.tar"))
-		if out, err := verify.CombinedOutput(); err != nil {
-			if !strings.Contains(string(out), "incomplete") {
-				s.t.Errorf("backup %d: %v: %s", i, err, out)
-			}
-			continue
-		}
-		s.verifyBackup(work, s.backups[i].before)
-		if restored++; restored == 3 {
-			return
-		}
-	}
-	if restored == 0 {
-		s.t.Errorf("none of the %d backups is complete", len(s.backups))
-	}
-}
-
-func (s *shopRun) verifyBackup(work string, before []shopWrite) {
-	s.must(os.Mkdir(filepath.Join(work, "scripts"), 0o700))
-	station := stationtest.LaunchIn(s.t, work)
-	defer station.Shutdown()
-	if out, err := stationtest.RunCommands(s.t, station, work, "station restore --from backup.tar"); err != nil {
-		s.t.Fatalf("%v: %s", err, out)
-	}
-	var ledger ledgerState
-	station.GetJSON("/objects/ledger", &ledger)
-	shops := map[string]shopState{}
-	for _, name := range ledger.Shops {
-		var shop shopState
-		stationtest.Eventually(s.t, "the restored shop has migrated", func() error { return s.get(station.URL+"/objects/"+name, &shop) })
-		if err := shop.check(); err != nil {
-			s.t.Errorf("%s in a backup: %v", name, err)
-		}
-		shops[name] = shop
-	}
-	stationtest.Eventually(s.t, "the restored index matches the shops", func() error {
-		var now ledgerState
-		err := s.get(station.URL+"/objects/ledger", &now)
-		if err == nil && !maps.EqualFunc(now.Index, shops, func(stock int, shop shopState) bool { return stock == shop.Stock }) {
-			err = fmt.Errorf("the index of %d shops is %v", len(shops), now.Index)
-		}
-		return err
-	})
-	for _, w := range before {
-		if w.kind != "checkout" && w.outcome == applied && !shops[w.shop].has(w) { // a checkout may still have been on its way
-			s.t.Fatalf("a backup lacks %+v", w)
-		}
-	}
 }

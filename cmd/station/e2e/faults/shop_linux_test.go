@@ -3,12 +3,14 @@
 package faults_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,6 +29,7 @@ import (
 const (
 	initialStock = 200
 	cartExpiry   = 2 * time.Second
+	chatExpiry   = time.Second
 )
 
 const shopDiskSize = 128 << 20
@@ -45,14 +48,18 @@ type shopRun struct {
 	killed map[*stationtest.Process]bool
 	disks  map[string]bool // the folders that have a file system of their own
 
+	provider string // the URL of the server that answers long requests
+
 	lastID, responses atomic.Int64
 	// attempted is the newest release that was sent to a station, and live the newest that was acknowledged.
 	attempted, live atomic.Int64
 
-	mu      sync.Mutex
-	shops   []string // only those whose creation was acknowledged
-	writes  []shopWrite
-	backups []shopBackup
+	mu       sync.Mutex
+	shops    []string // only those whose creation was acknowledged
+	writes   []shopWrite
+	backups  []shopBackup
+	provided map[string]bool // the questions that the provider has accepted
+	seen     map[string]int  // see note
 }
 
 // outcome is what a client knows about its request.
@@ -66,17 +73,14 @@ const (
 
 // shopWrite is a request that changes a shop.
 type shopWrite struct {
-	kind     string // "orders", "transfers" or "checkout"
+	kind     string // "orders", "transfers", "checkout" or "questions"
 	id, shop string
 	outcome  outcome
 	count    int // the number in the response
 }
 
-// shopBackup is a backup that a station has sent completely.
-type shopBackup struct {
-	archive string
-	before  []shopWrite // the writes that had ended when it began
-}
+// byMessage reports whether the write reaches its shop only after it has been acknowledged.
+func (w shopWrite) byMessage() bool { return w.kind == "checkout" || w.kind == "questions" }
 
 // shopFault disrupts a station or its database until end is called. end may be nil. A station that it kills is restarted afterward.
 type shopFault func(victim *stationtest.Member) (end func())
@@ -97,7 +101,13 @@ func eachSeed(t *testing.T, test func(s *shopRun)) {
 				longestFault: 2 * time.Second,
 				killed:       map[*stationtest.Process]bool{},
 				disks:        map[string]bool{},
+				provided:     map[string]bool{},
+				seen:         map[string]int{},
 			}
+			provider := httptest.NewServer(http.HandlerFunc(s.provide))
+			t.Cleanup(provider.Close)
+			s.provider = provider.URL
+			c.Env = []string{"STATION_OUTGOING=" + provider.Listener.Addr().String()}
 			c.NewDir = func() string { return s.mountDisk(t.TempDir()) }
 			test(s)
 		})
@@ -119,6 +129,7 @@ func (s *shopRun) run(rounds int, faults ...shopFault) {
 	faults = append(faults, s.kill, s.killPlugin, s.freeze, s.restart)
 	plan := testenv.RandFrom(s.random.Uint64()) // not shared with the clients, whose timing would change the faults
 	stop := s.startClients()
+	stopReleases := s.repeat(s.every(1500*time.Millisecond, s.paced(s.deploy)))
 	for range rounds {
 		plan.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
 		for left := faults; len(left) > 0; {
@@ -128,11 +139,14 @@ func (s *shopRun) run(rounds int, faults ...shopFault) {
 		}
 	}
 	s.awaitResponses(100)
+	stopReleases() // each ends all live queries, which may leave them no time on a busy machine
+	s.awaitCoverage()
 	stop()
 	for _, m := range s.Members { // only stored data counts
 		s.kill(m)
 	}
 	s.startKilled()
+	s.awaitSeen("answer interrupted")
 	s.verify()
 }
 
@@ -172,6 +186,33 @@ func (s *shopRun) awaitResponses(n int64) {
 	goal := s.responses.Load() + n
 	took := stationtest.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
 	s.t.Logf("%d responses took %v", n, took.Round(time.Millisecond))
+}
+
+// note counts a situation that puts an invariant to the test.
+func (s *shopRun) note(situation string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.seen[situation]++
+}
+
+func (s *shopRun) awaitSeen(situations ...string) {
+	for _, situation := range situations {
+		stationtest.Until(s.t, situation, func() bool {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return s.seen[situation] > 0 || s.t.Failed()
+		})
+	}
+}
+
+// awaitCoverage waits until the clients have exercised every feature, so that no check passes for lack of data.
+func (s *shopRun) awaitCoverage() {
+	s.awaitSeen("guest refused", "watcher banned", "question declined", "answer broken", "consistent backup under load")
+	for _, kind := range pageKinds {
+		s.awaitSeen(kind + " page updated")
+	}
+	stationtest.Until(s.t, "a cached page is served", func() bool { return slices.ContainsFunc(s.Members, s.hasCacheHits) })
+	stationtest.Until(s.t, "an answer is complete", s.hasCompleteAnswer)
 }
 
 func (s *shopRun) kill(victim *stationtest.Member) func() {
@@ -254,28 +295,59 @@ func (s *shopRun) startClients() (stop func()) {
 		}
 		return len(s.shops) == 2
 	})
-	every := func(average time.Duration, step func()) func() {
-		return func() {
-			time.Sleep(time.Duration(s.random.Int64N(int64(2 * average))))
+	order := s.every(50*time.Millisecond, func() { s.write("orders") })
+	transfer := s.every(50*time.Millisecond, func() { s.write("transfers") })
+	return s.repeat(order, order, order, transfer, transfer, transfer, s.shopper("cart:a"), s.shopper("cart:b"),
+		s.every(200*time.Millisecond, s.editor()), s.every(400*time.Millisecond, s.chat),
+		s.every(2*time.Second, s.paced(s.open)), s.every(1500*time.Millisecond, s.backUp))
+}
+
+// every adds a random pause before a step.
+func (s *shopRun) every(average time.Duration, step func()) func() {
+	return func() {
+		time.Sleep(time.Duration(s.random.Int64N(int64(2 * average))))
+		step()
+	}
+}
+
+// paced skips a step unless the shops have served some writes since its last run. A slow machine would otherwise get more shops and
+// more migrations, and become slower still.
+func (s *shopRun) paced(step func()) func() {
+	var next int64
+	return func() {
+		if served := s.responses.Load(); served >= next {
+			next = served + 50
 			step()
 		}
 	}
-	order := every(50*time.Millisecond, func() { s.write("orders") })
-	transfer := every(50*time.Millisecond, func() { s.write("transfers") })
-	return s.repeat(order, order, order, transfer, transfer, transfer, s.shopper("cart:a"), s.shopper("cart:b"),
-		every(2*time.Second, s.open), every(1500*time.Millisecond, s.deploy), every(1500*time.Millisecond, s.backUp))
 }
 
 // shopRefusals lists the expected error codes. A deployment is refused if an interrupted one finishes while it is being checked.
-var shopRefusals = []string{"sold_out", "empty", "plan_changed"}
+var shopRefusals = []string{"sold_out", "empty", "banned", "plan_changed"}
 
-// send sends a request to any station, and classifies the response as a client would.
-func (s *shopRun) send(method, path string, body any) (stationtest.Result, outcome) {
+// newRequest returns a request to any station, with a JSON body unless body is nil.
+func (s *shopRun) newRequest(method, path string, body any) *http.Request {
 	text, err := json.Marshal(body)
 	if err != nil {
 		panic(err)
 	}
-	r := s.Request(method, s.Members[s.random.IntN(len(s.Members))], path, string(text))
+	if body == nil {
+		text = nil
+	}
+	request, err := http.NewRequest(method, s.anyStation()+path, bytes.NewReader(text))
+	if err != nil {
+		panic(err)
+	}
+	return request
+}
+
+func (s *shopRun) send(method, path string, body any) (stationtest.Result, outcome) {
+	return s.do(s.newRequest(method, path, body))
+}
+
+// do sends a request, and classifies the response as a client would.
+func (s *shopRun) do(request *http.Request) (stationtest.Result, outcome) {
+	r := s.Send(request)
 	var failure struct{ Code string }
 	_ = json.Unmarshal([]byte(r.Body), &failure) // the code stays empty in other responses
 	switch {
@@ -288,7 +360,7 @@ func (s *shopRun) send(method, path string, body any) (stationtest.Result, outco
 	case r.Status == http.StatusNotFound && s.lossy: // the shop's creation is missing after a failover
 		return r, refused
 	}
-	s.t.Errorf("%s %s returned %d %s", method, path, r.Status, r.Body)
+	s.t.Errorf("%s %s%s returned %d %s", request.Method, request.Host, request.URL.Path, r.Status, r.Body)
 	return r, unknown
 }
 
@@ -361,7 +433,7 @@ func (s *shopRun) shopper(cart string) func() {
 func (s *shopRun) deploy() {
 	n := s.attempted.Add(1)
 	files := map[string]string{"lib/release.lua": fmt.Sprint("return ", n)}
-	for _, name := range []string{"shop.lua", "cart.lua", "ledger.lua"} {
+	for _, name := range []string{"shop.lua", "cart.lua", "chat.lua", "ledger.lua"} {
 		text, err := os.ReadFile(filepath.Join("testdata", "shop", name))
 		if err != nil {
 			s.t.Error(err)
@@ -370,18 +442,6 @@ func (s *shopRun) deploy() {
 	}
 	if _, result := s.send("POST", "/api/deployments", apitypes.DeployRequest{Files: files}); result == applied {
 		s.live.Store(n)
-	}
-}
-
-func (s *shopRun) backUp() {
-	s.mu.Lock()
-	before := slices.Clip(s.writes)
-	s.mu.Unlock()
-	r := s.Request("GET", s.Members[s.random.IntN(len(s.Members))], "/api/backup", "")
-	if r.Status == http.StatusOK {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.backups = append(s.backups, shopBackup{r.Body, before})
 	}
 }
 

@@ -34,7 +34,7 @@ func TestShopOnPostgres(t *testing.T) {
 		s.Flags = func(m *stationtest.Member) []string {
 			return append([]string{"--station-id", m.ID, "--data", filepath.Join(m.Dir, "data"), "--cluster-listen", m.Address}, config...)
 		}
-		s.Env, s.longestFault = []string{"STATION_LEASE_SECONDS=3"}, 6*time.Second
+		s.Env, s.longestFault = append(s.Env, "STATION_LEASE_SECONDS=3"), 6*time.Second
 		for range 3 {
 			s.Add(s.t)
 		}

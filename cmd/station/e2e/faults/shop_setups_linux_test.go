@@ -29,10 +29,10 @@ func TestShopOnOneStation(t *testing.T) {
 // TestShopOnRaft requires the same invariants of a cluster whose objects move, but never fail over.
 func TestShopOnRaft(t *testing.T) {
 	eachSeed(t, func(s *shopRun) {
-		s.Env = []string{"STATION_TAKEOVER_SECONDS=3600"}
+		s.Env = append(s.Env, "STATION_TAKEOVER_SECONDS=3600")
 		s.Grow(s.t, 3)
 		move := func(to *stationtest.Member) func() {
-			s.move([]string{"shop", "cart", "ledger"}[s.random.IntN(3)], to)
+			s.move([]string{"shop", "cart", "chat", "ledger"}[s.random.IntN(4)], to)
 			return nil
 		}
 		s.run(1, s.fillDisk, move)
@@ -43,7 +43,7 @@ func TestShopOnRaft(t *testing.T) {
 func TestShopOnRaftWithFailovers(t *testing.T) {
 	stationtest.CanPartition(t)
 	eachSeed(t, func(s *shopRun) {
-		s.Env, s.Network = []string{"STATION_TAKEOVER_SECONDS=5"}, &stationtest.Network{}
+		s.Env, s.Network = append(s.Env, "STATION_TAKEOVER_SECONDS=5"), &stationtest.Network{}
 		s.lossy, s.longestFault = true, 10*time.Second
 		s.Grow(s.t, 3)
 		isolateShops := func(home *stationtest.Member) func() {

@@ -242,8 +242,11 @@ func (c *Cluster) Request(method string, m *Member, path, body string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	return send(c.Client, r)
+	return c.Send(r)
 }
+
+// Send sends a prepared request.
+func (c *Cluster) Send(r *http.Request) Result { return send(c.Client, r) }
 
 // Retryable reports whether a request may be sent again.
 func (a Result) Retryable() bool {

@@ -17,5 +17,6 @@ function GET()
     index = next(stock) and stock or nil,
     shops = json.array(objects.list("shop:")),
     carts = #objects.list("cart:"),
+    chats = #objects.list("chat:"),
   }
 end

@@ -2,6 +2,9 @@
 local release = require "release" -- the release's number; the test generates this module
 
 object.instances = { max = 1000, create = "open", index = "stock" }
+object.host = "*.shops.example.com"
+object.access = "public"
+object.mounts = { ["/chats"] = "chat" }
 
 -- Every second release adds a migration. Converting an order twice, or not at all, leaves it in the wrong format.
 object.migrations = {}
@@ -19,6 +22,7 @@ end
 
 function open()
   state.set("stock", 200)
+  state.set("guest:owner", true)
 end
 
 local function place(id, count)
@@ -66,6 +70,45 @@ function receive(transfer, call)
   if state.incr("from:" .. call.sender) ~= transfer.number then state.incr("misplaced") end
 end
 
+function object.before(_, call)
+  if call.route ~= "/chats/{name}/" then return end
+  call.guest = call.headers.guest
+  if not state.get("guest:" .. call.guest) then fail(403, "banned", "You are banned.") end
+end
+
+route("PUT /guests/{id}", function(guest) state.set("guest:" .. guest.id, true) end)
+route("DELETE /guests/{id}", function(guest) state.delete("guest:" .. guest.id) end)
+
+function asked(question)
+  state.incr("asked:" .. question.id)
+end
+
+function answered(answer)
+  answer.times = state.get("answer:" .. answer.id, { times = 0 }).times + 1
+  state.set("answer:" .. answer.id, answer)
+end
+
+-- Each page reads its revision in another way, and therefore depends on another invalidation.
+local function revision(kind)
+  if kind == "key" then return state.get("page:key", 0) end
+  if kind == "file" then return tonumber(files.get("page") or "0") end
+  local row = state.list{ prefix = "page:pre" }[1]
+  return row and row.value or 0
+end
+
+route("GET /pages/{kind}", function(page, call)
+  return { shop = call.object, count = revision(page.kind) }
+end)
+
+route("PUT /pages/{kind}", function(page)
+  if page.revision < revision(page.kind) then return end -- its client has given up on it
+  if page.kind == "file" then
+    files.put("page", tostring(page.revision))
+  else
+    state.set("page:" .. page.kind, page.revision)
+  end
+end)
+
 function GET()
   local function by_id(prefix)
     local values = {}
@@ -81,5 +124,7 @@ function GET()
     shipped = by_id("shipped:"),
     sent = by_id("sent:"),
     received = by_id("received:"),
+    asked = by_id("asked:"),
+    answers = by_id("answer:"),
   }
 end
