@@ -4,11 +4,9 @@ package undo_test
 
 import (
 	"bufio"
-	"context"
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"regexp"
 	"slices"
@@ -161,19 +159,8 @@ func newPair(t *testing.T, r *rand.Rand) *pair {
 // launchForHosts starts a station whose client sends it the requests for all hosts.
 func launchForHosts(t *testing.T) *target {
 	o := newTarget(t, launch(t, t.TempDir()).URL, "")
-	o.client = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(o.url, "http://"))
-	}}}
+	o.client = o.hostClient()
 	return o
-}
-
-func cacheHits(o *target) int {
-	_, rest, _ := strings.Cut(o.send(http.MethodGet, "/metrics", nil, nil).Body, "\nstation_cache_hits_total ")
-	var hits float64
-	if _, err := fmt.Sscan(rest, &hits); err != nil {
-		o.t.Fatalf("reading station_cache_hits_total: %v", err)
-	}
-	return int(hits)
 }
 
 func (p *pair) both() []*target { return []*target{p.plain, p.cached} }

@@ -3,11 +3,14 @@
 package undo_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -41,6 +44,22 @@ type target struct {
 
 func newTarget(t *testing.T, url, object string) *target {
 	return &target{t: t, client: stationtest.NewClient(t), url: url, object: object}
+}
+
+// hostClient returns a client that sends the requests for all hosts to the station.
+func (o *target) hostClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, strings.TrimPrefix(o.url, "http://"))
+	}}}
+}
+
+func cacheHits(o *target) int {
+	_, rest, _ := strings.Cut(o.send(http.MethodGet, "/metrics", nil, nil).Body, "\nstation_cache_hits_total ")
+	var hits float64
+	if _, err := fmt.Sscan(rest, &hits); err != nil {
+		o.t.Fatalf("reading station_cache_hits_total: %v", err)
+	}
+	return int(hits)
 }
 
 // request sends a request, retrying while the object is migrating. A string body is sent as an archive, and any other body as JSON.

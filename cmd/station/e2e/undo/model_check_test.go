@@ -27,13 +27,20 @@ func (m *model) check() {
 	if m.station != nil {
 		m.checkEvents()
 	}
+	m.checkSource()
+	m.addMoment()
+	time.Sleep(time.Millisecond) // the resolution of an undo to a time
+}
+
+func (m *model) checkSource() {
 	var source apitypes.Source
 	m.api(http.MethodGet, "/source", nil, &source)
 	m.equal("live version", source.Version, m.version)
 	m.equal("live script", source.Source, m.script.text())
+}
 
+func (m *model) addMoment() {
 	m.moments = append(m.moments, moment{time.Now(), m.commits, len(m.imports), maps.Clone(m.values), maps.Clone(m.batches), m.script})
-	time.Sleep(time.Millisecond) // the resolution of an undo to a time
 }
 
 // settle waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the object, so the
@@ -51,6 +58,9 @@ func (m *model) settle() {
 	got := map[string]int{}
 	for _, s := range list.Migrations {
 		got[s.Name] = s.Batches
+		if m.isInstance() && s.State == "done" && s.Batches == 0 { // a new instance skips the migrations
+			got[s.Name] = len(batchPrefixes)
+		}
 	}
 	m.equal("batches in "+encode(list), got, m.batches)
 }

@@ -32,8 +32,15 @@ type data struct {
 	imports []int // the number of commits at each import
 	moments []moment
 
-	script  script
-	version uint64
+	script   script
+	version  uint64
+	versions []savedVersion // oldest first
+	owner    string         // the content of an instance's only file, which names its customer
+}
+
+type savedVersion struct {
+	number uint64
+	script script
 }
 
 // author identifies who or what made a commit.
@@ -82,7 +89,53 @@ func newData() data {
 func (d data) clone() data {
 	d.values, d.expires, d.batches, d.erased = maps.Clone(d.values), maps.Clone(d.expires), maps.Clone(d.batches), maps.Clone(d.erased)
 	d.history, d.lost, d.moments = slices.Clone(d.history), slices.Clone(d.lost), slices.Clone(d.moments)
+	d.versions = slices.Clone(d.versions)
 	return d
+}
+
+// renumber replaces the version numbers, as a restore does.
+func (d *data) renumber(to func(uint64) uint64) {
+	for _, changes := range [][]change{d.history, d.lost} {
+		for i := range changes {
+			if c := &changes[i]; c.Version != 0 {
+				c.Version = to(c.Version)
+			}
+		}
+	}
+	for i := range d.versions {
+		d.versions[i].number = to(d.versions[i].number)
+	}
+}
+
+// byVersion returns a function that selects the changes for an undo of a version.
+func (d *data) byVersion(version uint64) func(change) bool {
+	return func(c change) bool { return c.Version == version && !slices.Contains(d.marked, c.commit) }
+}
+
+// outcome returns the value that an undo assigns to a key, and reports whether the key has a conflict instead.
+type outcome func(key string) (value any, conflict bool)
+
+// undone returns the outcome of undoing the selected changes.
+func (d *data) undone(field string, selects func(change) bool) outcome {
+	return func(key string) (any, bool) {
+		value, conflict := d.undoneValue(key, field, selects)
+		return value, conflict || d.revertsMigration(key, value, selects)
+	}
+}
+
+// plan returns an undo's edits and conflicts among the keys with a prefix. A key that has a TTL must not change.
+func (d *data) plan(prefix string, predict outcome) (edits []edit, conflicts []string) {
+	for _, key := range modelKeys {
+		value, conflict := predict(key)
+		switch {
+		case !strings.HasPrefix(key, prefix):
+		case conflict, d.hasTTL(key) && value != nil:
+			conflicts = append(conflicts, key)
+		case !reflect.DeepEqual(value, d.permanent(key)):
+			edits = append(edits, edit{Key: key, Value: value})
+		}
+	}
+	return edits, conflicts
 }
 
 func (d *data) hasTTL(key string) bool { return !d.expires[key].IsZero() }
@@ -155,8 +208,9 @@ func (d *data) isHot() bool {
 // script identifies a version of the object's script.
 type script struct {
 	release    int
-	migrations int  // lists the migrations m1, m2 and so on
-	broken     bool // the last migration fails in its second batch
+	migrations int    // lists the migrations m1, m2 and so on
+	broken     bool   // the last migration fails in its second batch
+	name       string // a key of instanceScripts, or empty for an ordinary object
 }
 
 const maxMigrations = 4
@@ -210,7 +264,7 @@ func (s script) text() string {
 			fmt.Sprintf("object.migrations[%d] = '%s'", i+1, name),
 			fmt.Sprintf("function %s(cursor) return convert('%[1]s', cursor, %t) end", name, s.broken && i+1 == s.migrations))
 	}
-	return strings.Join(lines, "\n") + scriptText
+	return strings.Join(lines, "\n") + scriptText + instanceScripts[s.name]
 }
 
 // migrate runs the live script's pending migrations and reports whether all of them have finished.

@@ -1,6 +1,8 @@
 package undo_test
 
 import (
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -29,7 +31,7 @@ func (p project) cloneProject() project {
 // sameMigrations returns a new script that has the same migrations and behavior as the live one.
 func (m *model) sameMigrations() script {
 	m.releases++
-	return script{m.releases, m.script.migrations, m.script.broken}
+	return script{m.releases, m.script.migrations, m.script.broken, m.script.name}
 }
 
 // workingScript returns a new script, which sometimes has an additional migration. That migration is never broken.
@@ -73,8 +75,60 @@ func (m *model) newVersion() {
 		m.t.Fatalf("version %d is live, but the station has already had version %d", source.Version, m.highest)
 	}
 	m.version, m.highest = source.Version, source.Version
+	m.versions = append(m.versions, savedVersion{m.version, m.script})
 	m.note("version %d is %+v", m.version, m.script)
 	m.endStream()
+}
+
+// addMigration releases a working script with one more migration, unless the live script has all of them.
+func (m *model) addMigration() {
+	s := m.sameMigrations()
+	s.migrations, s.broken = min(s.migrations+1, maxMigrations), false
+	m.release(s)
+}
+
+func (m *model) rollBackScript() {
+	v := pickRecent(m, m.versions)
+	if v.script == m.script {
+		m.release(m.sameMigrations())
+	}
+	m.rollBackTo(v)
+}
+
+// goBackPastMigration rolls back to the newest version that lacks one of the live script's migrations.
+func (m *model) goBackPastMigration() {
+	if m.script.migrations == 0 {
+		m.addMigration()
+		m.check()
+	}
+	m.rollBackTo(m.beforeMigration())
+}
+
+func (m *model) beforeMigration() (newest savedVersion) {
+	for _, v := range m.versions {
+		if v.script.migrations < m.script.migrations && !v.script.broken {
+			newest = v
+		}
+	}
+	return newest
+}
+
+// rollBackTo rolls back to a version. If that goes back past a migration, every way to change the code must be refused without force.
+func (m *model) rollBackTo(v savedVersion) {
+	r := apitypes.RollbackRequest{VersionID: json.Number(fmt.Sprint(v.number))}
+	if v.script.migrations < m.script.migrations {
+		m.wantCode("past_migration", http.MethodPost, m.path("/rollback"), r)
+		m.wantCode("past_migration", http.MethodPut, m.path("/source"), apitypes.SourceRequest{Code: new(v.script.text())})
+		m.wantCode("past_migration", http.MethodPost, "/api/deployments", apitypes.DeployRequest{Files: m.files(v.script)})
+		m.checkSource()
+		r.Force = true
+	}
+	if !m.canRun(v.script) {
+		m.wantCode("checks_failed", http.MethodPost, m.path("/rollback"), r)
+		return
+	}
+	m.api(http.MethodPost, "/rollback", r, nil)
+	m.wentLive(v.script)
 }
 
 func (m *model) files(s script) map[string]string {

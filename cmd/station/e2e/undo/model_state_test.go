@@ -207,7 +207,7 @@ func (m *model) undoChanges() {
 	query, selects := "undo?request_id="+chosen.RequestID, func(c change) bool { return c.RequestID == chosen.RequestID }
 	if chosen.Version != 0 && m.oneIn(2) {
 		query = fmt.Sprint("undo?version=", chosen.Version)
-		selects = func(c change) bool { return c.Version == chosen.Version && !slices.Contains(m.marked, c.commit) }
+		selects = m.byVersion(chosen.Version)
 	}
 	if !slices.ContainsFunc(m.history, func(c change) bool { return selects(c) && strings.HasPrefix(c.Key, s.prefix) }) {
 		m.wantCode("no_such_changes", http.MethodPost, m.path("/history/"+query+s.query()), nil)
@@ -218,10 +218,7 @@ func (m *model) undoChanges() {
 		return
 	}
 	before := maps.Clone(m.values)
-	done := m.revertKeys(query, s, func(key string) (any, bool) {
-		value, conflict := m.undoneValue(key, s.field, selects)
-		return value, conflict || m.revertsMigration(key, value, selects)
-	})
+	done := m.revertKeys(query, s, m.undone(s.field, selects))
 	if done.Changed > 0 && m.oneIn(3) {
 		m.reverse(done, s, before)
 	}
@@ -245,7 +242,7 @@ func (m *model) reverse(done apitypes.Reverted, s scope, before values) {
 // undoToTime undoes all changes since a recent moment and sometimes reverses that with the printed command.
 func (m *model) undoToTime() {
 	now, s := m.moments[len(m.moments)-1], m.randomScope()
-	withCode := s == scope{} && m.oneIn(2)
+	withCode := s == scope{} && !m.isInstance() && m.oneIn(2)
 	to := pickRecent(m, m.moments)
 	if m.mayBeUncovered(to) {
 		return
@@ -305,21 +302,10 @@ func (m *model) undoTo(to moment, s scope, withCode bool) apitypes.Reverted {
 	return done
 }
 
-// revertKeys applies an undo and checks that each key ends up as the outcome function predicts. A key that has a TTL must not
-// change. An operation with conflicts must be refused, and is then repeated without them if that is allowed.
-func (m *model) revertKeys(query string, s scope, outcome func(key string) (value any, conflict bool)) apitypes.Reverted {
-	var edits []edit
-	var got, want []string
-	for _, key := range modelKeys {
-		value, conflict := outcome(key)
-		switch {
-		case !strings.HasPrefix(key, s.prefix):
-		case conflict, m.hasTTL(key) && value != nil:
-			want = append(want, key)
-		case !reflect.DeepEqual(value, m.permanent(key)):
-			edits = append(edits, edit{Key: key, Value: value})
-		}
-	}
+// revertKeys applies an undo and checks that each key ends up as predicted. An operation with conflicts must be refused, and is then
+// repeated without them if that is allowed.
+func (m *model) revertKeys(query string, s scope, predict outcome) apitypes.Reverted {
+	edits, want := m.plan(s.prefix, predict)
 	query += s.query() + "&force=true" // the unit tests in package revert cover what needs force
 	if len(want) > 0 {
 		m.wantCode("revert_conflict", http.MethodPost, m.path("/history/"+query), nil)
@@ -329,6 +315,7 @@ func (m *model) revertKeys(query string, s scope, outcome func(key string) (valu
 		query += "&skip_conflicts=true"
 	}
 	done := m.revert("%s", query)
+	var got []string
 	for _, k := range done.Conflicts {
 		got = append(got, k.Key)
 	}

@@ -123,13 +123,8 @@ func (m *model) replaced(b backup) {
 	m.data = b.clone()
 	m.imported()
 	m.newVersion()
-	for _, changes := range [][]change{m.history, m.lost} {
-		for i := range changes {
-			if c := &changes[i]; c.Version != 0 {
-				c.Version += m.version - b.version
-			}
-		}
-	}
+	m.versions = m.versions[:len(b.versions)] // the restore adds none
+	m.renumber(func(version uint64) uint64 { return version + m.version - b.version })
 	for i := range m.undoable { // the records remain, but their versions are gone
 		m.undoable[i].before = script{}
 	}

@@ -10,18 +10,19 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // operation is one kind of step in a random sequence. It sends requests to the station and makes the corresponding changes to the model.
-type operation struct {
+type operation[M any] struct {
 	name  string
 	times int // in one sequence
-	run   func(*model)
+	run   func(M)
 }
 
 // dataOperations lists the operations that affect a single object. They also work in a cluster.
-var dataOperations = []operation{
+var dataOperations = []operation[*model]{
 	{"call", 22, (*model).callScript},
 	{"edit", 5, (*model).editKey},
 	{"erase", 1, (*model).eraseKeys},
@@ -31,11 +32,13 @@ var dataOperations = []operation{
 }
 
 // stationOperations need a standalone station.
-var stationOperations = []operation{
+var stationOperations = []operation[*model]{
 	{"try", 5, (*model).tryCall},
 	{"replay", 2, (*model).replayCall},
 	{"deploy", 7, (*model).deployScript},
 	{"roll back a deployment", 4, (*model).rollBackDeployment},
+	{"roll back", 3, (*model).rollBackScript},
+	{"go back past a migration", 1, (*model).goBackPastMigration},
 	{"prune", 1, (*model).pruneScript},
 	{"token", 4, (*model).toggleToken},
 	{"back up", 3, (*model).backUp},
@@ -76,15 +79,19 @@ func newModel(t *testing.T, r *rand.Rand, url, name string) *model {
 	return m
 }
 
-// run runs operations in random order and compares the station with the model after each one.
-func (m *model) run(operations []operation) {
-	var steps []operation
+// shuffled returns the steps of one sequence.
+func shuffled[M any](r *rand.Rand, operations []operation[M]) (steps []operation[M]) {
 	for _, o := range operations {
-		steps = append(steps, slices.Repeat([]operation{o}, o.times)...)
+		steps = append(steps, slices.Repeat([]operation[M]{o}, o.times)...)
 	}
-	m.rand.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	r.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
+	return steps
+}
+
+// run runs operations in random order and compares the station with the model after each one.
+func (m *model) run(operations []operation[*model]) {
 	m.check()
-	for _, step := range steps {
+	for _, step := range shuffled(m.rand, operations) {
 		m.note("-- %s", step.name)
 		if m.isHot() {
 			m.release(m.sameMigrations())
@@ -101,6 +108,8 @@ func (m *model) run(operations []operation) {
 	}
 }
 
+func (m *model) isInstance() bool { return id.Object(m.object).IsInstance() }
+
 func (m *model) oneIn(n int) bool { return m.rand.IntN(n) == 0 }
 
 func pick[T any](m *model, choices ...T) T { return choices[m.rand.IntN(len(choices))] }
@@ -115,25 +124,32 @@ func (m *model) equal(what string, got, want any) {
 	}
 }
 
-// runModel checks random sequences of operations, each on a new station. To reproduce a sequence, pass its subtest name to -run and the
-// logged seed to -seed.
-func runModel(t *testing.T, sequences int, newStorage func(*testing.T) storage) {
-	seed := testenv.Seed(t)
-	for i := range sequences {
-		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			m := newModel(t, rand.New(rand.NewPCG(seed, uint64(i))), "", "model")
-			m.newStorage = newStorage
-			m.startEmpty()
+// runModel checks two random sequences for each seed, each on a new station: one on an ordinary object, and one on tenants. To reproduce a
+// sequence, pass the number in its subtest name to -seed.
+func runModel(t *testing.T, seeds int, newStorage func(*testing.T) storage) {
+	first := testenv.Seed(t)
+	for seed := first; seed < first+uint64(seeds); seed++ {
+		sequence := func(name string, run func(*model)) {
+			t.Run(fmt.Sprint(name, "-", seed), func(t *testing.T) {
+				t.Parallel()
+				m := newModel(t, rand.New(rand.NewPCG(seed, 0)), "", "model")
+				m.newStorage = newStorage
+				m.startEmpty()
+				run(m)
+				m.station.Shutdown()
+			})
+		}
+		sequence("object", func(m *model) {
 			m.deployFirst()
 			m.run(slices.Concat(dataOperations, dataOperations, stationOperations))
-			m.station.Shutdown()
 		})
+		sequence("tenants", runTenants)
 	}
 }
 
-// TestModel checks that history, expiration, migrations, deployments, undo, backups, tokens, events, dry runs and restarts behave as
-// documented in any combination.
+// TestModel checks that history, expiration, migrations, deployments, rollbacks, undo, backups, tokens, events, dry runs, tenants and
+// restarts behave as documented in any combination.
 func TestModel(t *testing.T) {
 	t.Parallel()
-	runModel(t, testenv.Size(1, 60), func(*testing.T) storage { return storage{} })
+	runModel(t, testenv.Size(1, 20), func(*testing.T) storage { return storage{} })
 }
