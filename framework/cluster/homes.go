@@ -253,7 +253,7 @@ func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad)
 // shed moves some of this station's objects to peers, once a reason to do so has persisted long enough.
 func (k *balancer) shed(ctx context.Context) error {
 	s := k.service.Load()
-	if s == nil {
+	if s == nil || s.Restoring() {
 		return nil
 	}
 	all := k.stationLoads(k.homes)

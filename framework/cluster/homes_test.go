@@ -231,6 +231,21 @@ func TestDrain(t *testing.T) {
 	a.until("the objects are balanced again", b.hasCounts(4, 5))
 }
 
+func TestNoRebalancingDuringRestore(t *testing.T) {
+	t.Parallel()
+	a := bootstrap(t)
+	a.adopt(8)
+	a.restoring.Store(true)
+	b := a.join()
+	a.until("the stations are connected", a.reaches("station2"))
+	time.Sleep(time.Second + 4*heartbeatInterval) // there is no event to wait for: nothing should move
+	if !a.hasCounts(8, 0)() {
+		t.Errorf("objects moved during a restore: %v", a.Registry.HomeCounts())
+	}
+	a.restoring.Store(false)
+	a.until("the objects are balanced", b.hasCounts(4, 4))
+}
+
 // TestBusy checks that a busy station sheds some of its objects, but not the busiest one.
 func TestBusy(t *testing.T) {
 	t.Parallel()

@@ -48,9 +48,12 @@ func (d *Dispatcher) Thaw(name id.Object) {
 	}
 }
 
+// Restoring reports whether any freeze is in effect.
+func (d *Dispatcher) Restoring() bool { return d.freezes.running.Load() > 0 }
+
 // CheckNotFrozen returns errs.Unavailable (model.Restoring) if an object is frozen.
 func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
-	if d.freezes.running.Load() == 0 {
+	if !d.Restoring() {
 		return nil
 	}
 	for set, ctx := range d.freezes.sets.Range {
