@@ -77,7 +77,9 @@ const focusByName = `(name => {
 	const all = root => [...root.querySelectorAll("*")].flatMap(e => [e, ...(e.shadowRoot ? all(e.shadowRoot) : [])])
 	const takesFocus = e => (e.tabIndex >= 0 || e.contentEditable == "true") &&
 		!e.disabled && e.ariaDisabled != "true" && e.checkVisibility()
-	return all(document).find(e => { // stops at the first match, because computedName is slow on a large page
+	// computedName is slow on a large page, so links and buttons with another text come last.
+	const isUnlikely = e => e.matches("a, button") && !(e.outerHTML + e.textContent).includes(name.split(" ")[0])
+	return all(document).sort((a, b) => isUnlikely(a) - isUnlikely(b)).find(e => {
 		if (!takesFocus(e) || e.computedName != name) return false
 		e.focus()
 		return e.getRootNode().activeElement == e
