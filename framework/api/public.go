@@ -63,7 +63,9 @@ const (
 
 // newRateLimiter returns a limiter for perSecond requests per second. Zero means no limit.
 func newRateLimiter(perSecond int) *rateLimiter {
-	clients := perclient.New[netip.Addr](maxClients, func() *rate.Limiter { return rate.NewLimiter(rate.Limit(perSecond), burst*perSecond) })
+	clients := perclient.New[netip.Addr](maxClients, func() *rate.Limiter {
+		return rate.NewLimiter(rate.Limit(perSecond), burst*perSecond)
+	})
 	return &rateLimiter{perSecond, clients}
 }
 

@@ -196,8 +196,8 @@ func (a *Admin) originalOf(ctx context.Context, object id.Object) (id.Object, er
 	page, err := a.Store.State(ctx, storage.StateQuery{Object: object, Prefix: keyspace.Original, Limit: 1})
 	for _, row := range page.Items {
 		original := id.Object(bytes.Trim(row.Value, `"`))
-		if exists, err := a.Queue.Kernel.Exists(ctx, original); exists || err != nil { // if in doubt, the copy stays paused
-			return original, nil
+		if exists, err := a.Queue.Kernel.Exists(ctx, original); exists || err != nil {
+			return original, nil //nolint:nilerr // if in doubt, the copy stays paused
 		}
 	}
 	return "", err

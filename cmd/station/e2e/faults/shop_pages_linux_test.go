@@ -66,7 +66,7 @@ func (v shopVisitor) watch(path string) (await func(wanted func(shopPage) bool) 
 	request := v.newRequest("GET", path, nil).WithContext(ctx)
 	request.Header.Set("Accept", "text/event-stream")
 	opening := time.AfterFunc(v.run.Client.Timeout, cancel)
-	response, err := v.run.Client.Transport.RoundTrip(request)
+	response, err := v.run.Client.Transport.RoundTrip(request) //nolint:bodyclose // the stream outlives this function
 	opening.Stop()
 	if err != nil {
 		return func(func(shopPage) bool) bool { return false }, cancel
@@ -124,7 +124,8 @@ func (s *shopRun) edit(v shopVisitor, kind string, possible []int) []int {
 	})
 	revision := int(s.lastID.Add(1))
 	watchable := append(slices.Clone(possible), revision) // a watcher may lag behind
-	cached := read() && read()                            // only a repeated request is cached
+	cached := read()
+	cached = cached && read() // only a repeated request is cached
 	_, result := v.send("PUT", path, map[string]any{"revision": revision})
 	if result == applied {
 		possible = nil
