@@ -202,7 +202,10 @@ func TestReadYourWritesAcrossStations(t *testing.T) {
 func TestScheduledBackupRunsOnce(t *testing.T) {
 	t.Parallel()
 	folder := t.TempDir()
-	front, home := drainedPair(t, fmt.Sprintf("backup {\n to = %q\n min_free = \"1MiB\"\n}", folder), "ledger.lua", ledgerScript)
+	front, home := drainedPair(t, fmt.Sprintf("backup {\n to = %q\n min_free = \"1MiB\"\n}", folder))
+	// No backup is due without objects. If front joined during one, it would take charge and make another.
+	front.write("ledger.lua", ledgerScript)
+	front.wantOutput(true, "", "save", "ledger", "ledger.lua")
 	backups := func() int {
 		found, err := filepath.Glob(filepath.Join(folder, "*.tar*"))
 		must(t, err)
