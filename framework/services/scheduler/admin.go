@@ -178,29 +178,32 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 	}
 	if info.Due == storage.Held && a.checkActive(ctx, info.Object) == nil {
 		l.State, l.Reason, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
-		l.CopyOf, err = a.originalOf(ctx, info.Object)
+		err = a.describeCopy(ctx, &l.Summary)
 	} else if a.InService(info.Object) != nil {
 		l.State, l.Next = JobsStopped, time.Time{}
 		l.Reason = strings.TrimSpace("The object is out of service, so it only delivers the messages that it has sent. " + l.Reason)
 	}
-	if l.CopyOf != "" {
-		l.Reason = fmt.Sprintf(
-			"Jobs for %q are paused because it is a copy of %q. Run \"station jobs resume %[1]s\" if both should run them.",
-			info.Object, l.CopyOf)
-	}
 	return l, err
 }
 
-// originalOf returns the object in service that an object is a copy of, or "".
-func (a *Admin) originalOf(ctx context.Context, object id.Object) (id.Object, error) {
-	page, err := a.Store.State(ctx, storage.StateQuery{Object: object, Prefix: keyspace.Original, Limit: 1})
-	for _, row := range page.Items {
-		original := id.Object(bytes.Trim(row.Value, `"`))
-		if exists, err := a.Queue.Kernel.Exists(ctx, original); exists || err != nil {
-			return original, nil //nolint:nilerr // if in doubt, the copy stays paused
-		}
+// describeCopy sets s.CopyOf and s.Reason if the object is a copy of one that may still be in service.
+func (a *Admin) describeCopy(ctx context.Context, s *Summary) error {
+	page, err := a.Store.State(ctx, storage.StateQuery{Object: s.Object, Prefix: keyspace.Original, Limit: 1})
+	if err != nil || len(page.Items) == 0 {
+		return err
 	}
-	return "", err
+	original := id.Object(bytes.Trim(page.Items[0].Value, `"`))
+	exists, err := a.Queue.Kernel.Exists(ctx, original)
+	if !exists && err == nil {
+		return nil
+	}
+	s.CopyOf = original
+	s.Reason = fmt.Sprintf(`Jobs for %q are paused because it is a copy of %q. Run "station jobs resume %[1]s" if both should run them.`,
+		s.Object, original)
+	if err != nil { // a problem with the original must not hide the copy's jobs
+		s.Reason += " Cannot check whether the original still exists: " + errs.From(err).Text()
+	}
+	return nil
 }
 
 // title returns a job's display name.
