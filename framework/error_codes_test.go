@@ -102,7 +102,7 @@ var publicCodes = map[string]map[string]string{
 		"no_room":            "The disk lacks room for a restore, so nothing was changed. Free the amount that the message names.",
 		"degraded_backup":    "The backup has an object that had lost state. Restore an older backup, or set `force` to accept the loss.",
 		"needs_discard":      "A restore could not save what it would replace, so it changed nothing. The message has the cause.",
-		"restoring":          "A restore is about to replace the object, which refuses changes until then. Try again later.",
+		"restoring":          "A restore is running. Its objects refuse changes, and no object can move. Try again later.",
 		"restore_stopped":    "A restore failed after it had started to change objects. Fix the cause, and run the restore again.",
 		"state_lost":         "The object has lost state, and refuses writes until it is restored or the loss is accepted.",
 		"module_unavailable": "The version ran with a module text that this station does not have, so it cannot be rolled back to.",

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -16,8 +17,8 @@ import (
 const moveTimeout = 10 * time.Second
 
 // Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
-// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader or the station
-// does not respond; errs.Unknown if the new home does not open the object in time.
+// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, the station
+// does not respond or a restore is running; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
 	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
 		return err
@@ -36,6 +37,8 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 			"Station %q is drained and does not accept objects. Run \"station cluster drain %[1]s --undo\" first.", to)
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
 		return homeDown("Station %q is not responding. The object was not moved.", to)
+	case n.restoring():
+		return errRestoring()
 	}
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err
@@ -51,6 +54,15 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 				"The object %q is still moving to station %q.", object, to)
 		}
 	}
+}
+
+func (n *Node) restoring() bool {
+	s := n.service.Load()
+	return s != nil && s.Restoring()
+}
+
+func errRestoring() error {
+	return errs.New(errs.Unavailable, model.Restoring, "Objects cannot move while a restore is running. Try again when it has finished.")
 }
 
 // Drain makes a station hand over its objects and stop accepting new objects; undo reverses this. Drain returns immediately; Members
@@ -211,6 +223,9 @@ func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Objec
 // evacuate moves all objects off a reachable station. It waits at most moveTimeout for the objects to open elsewhere,
 // because the station may not cooperate.
 func (n *Node) evacuate(ctx context.Context, station id.Station) error {
+	if n.restoring() {
+		return errRestoring()
+	}
 	if err := n.Registry.SetDrained(ctx, station, true); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -231,13 +232,18 @@ func TestDrain(t *testing.T) {
 	a.until("the objects are balanced again", b.hasCounts(4, 5))
 }
 
-func TestNoRebalancingDuringRestore(t *testing.T) {
+func TestNoMovesDuringRestore(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	a.adopt(8)
 	a.restoring.Store(true)
 	b := a.join()
 	a.until("the stations are connected", a.reaches("station2"))
+	for _, err := range []error{a.Move(t.Context(), "o00", "station2"), a.Remove(t.Context(), "station2")} {
+		if err == nil || errs.From(err).CodeOf() != model.Restoring {
+			t.Errorf("got %v, want a refusal because of the restore", err)
+		}
+	}
 	time.Sleep(time.Second + 4*heartbeatInterval) // there is no event to wait for: nothing should move
 	if !a.hasCounts(8, 0)() {
 		t.Errorf("objects moved during a restore: %v", a.Registry.HomeCounts())

@@ -135,7 +135,7 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 
 // Remove permanently removes a station from the cluster. Other stations take over its objects; if the station is reachable, the
 // takeover happens before the removal. Errors: errs.NotFound; errs.Conflict if a station tries to remove itself; errs.Unavailable
-// without a leader.
+// without a leader, or if the station is reachable and a restore is running.
 func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	if station == n.me.Station {
 		return errs.New(errs.Conflict, "cannot_remove_self",
