@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -38,14 +39,25 @@ func TestShopOnPostgres(t *testing.T) {
 		for range 3 {
 			s.Add(s.t)
 		}
+		var full sync.WaitGroup
 		fillDatabase := func(*stationtest.Member) func() {
 			s.t.Log("filling the database's disk")
-			return s.fill(tables)
+			free := s.fill(tables)
+			full.Add(1)
+			return func() {
+				defer full.Done()
+				if free != nil {
+					free()
+				}
+			}
 		}
 		killDatabase := func(*stationtest.Member) func() {
 			s.t.Log("killing the database")
 			server.Kill(s.t)
-			return func() { server.Start(s.t) }
+			return func() {
+				full.Wait() // PostgreSQL cannot recover on a full disk
+				server.Start(s.t)
+			}
 		}
 		s.run(1, fillDatabase, killDatabase)
 	})
