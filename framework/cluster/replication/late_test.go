@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -20,4 +21,25 @@ func TestLateRegistry(t *testing.T) {
 	time.Sleep(3 * time.Second)
 	late.link.Connect()
 	n.equal("counter")
+}
+
+// TestLateRegistryWithIdleHome checks that a former home's writes become a conflict even if the new home has made no commit, so that its
+// position does not reveal the new epoch.
+func TestLateRegistryWithIdleHome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newSerialNetwork(t, "s1", "s2")
+		n.create("s2", "counter")
+		n.set("counter", "a", "1")
+		n.equal("counter")
+		late := n.stations["s2"]
+		late.cutOff(true)
+		must(t, late.set("counter", "a", "2"))
+		n.move("s1", "counter")
+		time.Sleep(5 * time.Second)
+		late.cut.Store(false) // the station's registry is still disconnected
+		time.Sleep(5 * time.Second)
+		late.link.Connect()
+		n.equal("counter")
+		n.awaitConflicts(1)
+	})
 }
