@@ -133,6 +133,10 @@ func (a *application) apply(ctx context.Context, tx kernel.Tx) error {
 			return err
 		}
 	}
+	if r, exists := tx.Instance(); exists { // otherwise an instance that an old conflict creates would expire at once
+		r.NoteWrite(time.Now())
+		tx.SetReserved(keyspace.Instance, r.Value())
+	}
 	return tx.AnnounceEdit("a conflict was applied", map[string]any{appliedField: a.Name()})
 }
 
