@@ -114,6 +114,7 @@ type station struct {
 	registry *registry.Registry
 	serve    func(http.ResponseWriter, *http.Request, id.Station) // guarded by net.mu, because a test may replace it
 	cut      atomic.Bool                                          // the station is partitioned from all others
+	deaf     atomic.Bool                                          // the station reaches the others, but they cannot reach it
 	patient  atomic.Bool                                          // the station's takeover delay does not pass
 }
 
@@ -205,7 +206,7 @@ func (n *network) join(name id.Station) *station {
 func (n *network) reach(from, to id.Station) *station {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if s := n.stations[to]; s != nil && to != from && !s.cut.Load() && !n.stations[from].cut.Load() {
+	if s := n.stations[to]; s != nil && to != from && !s.cut.Load() && !s.deaf.Load() && !n.stations[from].cut.Load() {
 		return s
 	}
 	return nil

@@ -43,3 +43,25 @@ func TestLateRegistryWithIdleHome(t *testing.T) {
 		n.awaitConflicts(1)
 	})
 }
+
+// TestOneWayPartition is like TestLateRegistryWithIdleHome, but the former home never loses contact with the new one.
+func TestOneWayPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newSerialNetwork(t, "s1", "s2")
+		n.create("s2", "counter")
+		n.set("counter", "a", "1")
+		n.equal("counter")
+		time.Sleep(5 * time.Second)
+		late := n.stations["s2"]
+		late.deaf.Store(true)
+		late.link.Disconnect()
+		n.move("s1", "counter")
+		time.Sleep(time.Minute)
+		must(t, late.set("counter", "a", "2"))
+		time.Sleep(5 * time.Second)
+		late.deaf.Store(false)
+		late.link.Connect()
+		n.awaitConflicts(1)
+		n.equal("counter")
+	})
+}
