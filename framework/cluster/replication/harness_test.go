@@ -242,7 +242,7 @@ func (s *station) send(w http.ResponseWriter, r *http.Request, to id.Station) er
 	s.net.mu.Unlock()
 	response := httptest.NewRecorder()
 	serve(response, r, s.name)
-	if s.net.loses(s.name, r.URL.Path) {
+	if s.net.loses(s.name, r.URL.Path) || s.net.reach(s.name, to) == nil { // a partition also ends the requests in progress
 		return errs.New(errs.Unknown, "", "The response was lost.")
 	}
 	_, err := response.Body.WriteTo(w)
