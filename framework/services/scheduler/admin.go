@@ -188,11 +188,11 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 
 // describeCopy sets s.CopyOf and s.Reason if the object is a copy of one that may still be in service.
 func (a *Admin) describeCopy(ctx context.Context, s *Summary) error {
-	page, err := a.Store.State(ctx, storage.StateQuery{Object: s.Object, Prefix: keyspace.Original, Limit: 1})
-	if err != nil || len(page.Items) == 0 {
+	row, err := storage.FirstKey(ctx, a.Store.State, storage.StateQuery{Object: s.Object, Prefix: keyspace.Original})
+	if err != nil || row.Key == "" {
 		return err
 	}
-	original := id.Object(bytes.Trim(page.Items[0].Value, `"`))
+	original := id.Object(bytes.Trim(row.Value, `"`))
 	exists, err := a.Queue.Kernel.Exists(ctx, original)
 	if !exists && err == nil {
 		return nil
