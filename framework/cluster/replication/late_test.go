@@ -65,3 +65,35 @@ func TestOneWayPartition(t *testing.T) {
 		n.equal("counter")
 	})
 }
+
+// TestReplicaAheadOfIdleHome checks that a lost home's last writes become a conflict if only a replica that the new home could not reach
+// has them.
+func TestReplicaAheadOfIdleHome(t *testing.T) {
+	for _, partition := range []string{"two-way", "one-way"} {
+		t.Run(partition, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newSerialNetwork(t, "s1", "s2", "s3")
+				next, lost, late := n.stations["s1"], n.stations["s2"], n.stations["s3"]
+				n.create("s2", "counter")
+				n.set("counter", "a", "1")
+				n.equal("counter")
+				next.cutOff(true)
+				n.set("counter", "a", "2")
+				time.Sleep(5 * time.Second)
+				lost.cutOff(true)
+				late.link.Disconnect()
+				late.deaf.Store(true)
+				late.cut.Store(partition == "two-way")
+				next.cutOff(false)
+				time.Sleep(5 * time.Second)
+				n.move("s1", "counter")
+				time.Sleep(time.Minute)
+				late.deaf.Store(false)
+				late.cut.Store(false)
+				time.Sleep(5 * time.Second)
+				late.link.Connect()
+				n.until("s3 has a conflict", func() bool { return len(late.LocalConflicts()) == 1 })
+			})
+		})
+	}
+}

@@ -45,7 +45,7 @@ func (c *Replicator) compare(home id.Station) {
 	defer c.mu.Unlock()
 	for name, at := range a.At {
 		if o := c.object(name); o.at != at {
-			c.scheduleCatchUp(name, home, max(at.Position.Epoch(), a.Epochs[name]))
+			c.scheduleCatchUp(name, home, at.Position.Epoch())
 		}
 	}
 	c.heard[home] = a.All
@@ -55,22 +55,19 @@ func (c *Replicator) compare(home id.Station) {
 type positionsResponse struct {
 	At  map[id.Object]lineage.CommitID `json:"at"`
 	All bool                           `json:"all"` // the station has started an epoch for each of its objects
-
-	// Epochs holds each object's current epoch, which its position shows only after a commit. Version 0.1 omits it.
-	Epochs map[id.Object]uint64 `json:"epochs"`
 }
 
 func (c *Replicator) positions(context.Context, id.Station, struct{}) (positionsResponse, error) {
 	lines := c.Registry.Ownerships()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a := positionsResponse{At: map[id.Object]lineage.CommitID{}, Epochs: map[id.Object]uint64{}, All: true}
+	a := positionsResponse{At: map[id.Object]lineage.CommitID{}, All: true}
 	for name, l := range lines {
 		if l.Home != c.Station {
 			continue
 		}
 		if o := c.objects[name]; o != nil && o.open {
-			a.At[name], a.Epochs[name] = o.at, o.epoch
+			a.At[name] = o.at
 		} else {
 			a.All = false
 		}
