@@ -93,6 +93,6 @@ func (r *report) comparePairs(t *testing.T, what string, pairs int, most float64
 	}
 	r.addValue(t, what, times(stationtest.Median(ratios)))
 	if got := stationtest.Median(ratios); testenv.Soak && got > most {
-		r.missTarget("%s: %.2f, want at most %v", what, got, most)
+		r.missTarget("%s: %.3f, want at most %v", what, got, most)
 	}
 }

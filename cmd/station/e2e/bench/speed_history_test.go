@@ -56,13 +56,14 @@ func (r *report) history(t *testing.T) {
 	for _, c := range []struct {
 		name, what, path, settings string
 		most                       float64
+		pairs                      int // more for a limit that is close to the noise
 	}{
-		{"counter", "the counter with its history", stationtest.CounterPath, defaultHistory, maxCounterWithHistory},
-		{"insert", "inserting a key with its history", "/objects/members", defaultHistory, maxInsertWithHistory},
-		{"insert-full", "inserting a key into an object whose history is full", "/objects/members", smallHistory, maxInsertWithHistory},
+		{"counter", "the counter with its history", stationtest.CounterPath, defaultHistory, maxCounterWithHistory, 60},
+		{"insert", "inserting a key with its history", "/objects/members", defaultHistory, maxInsertWithHistory, 20},
+		{"insert-full", "inserting a key into an object whose history is full", "/objects/members", smallHistory, maxInsertWithHistory, 20},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r.comparePairs(t, "CPU time of "+c.what+", relative to no history", testenv.Size(1, 20), c.most, func(i int) measured {
+			r.comparePairs(t, "CPU time of "+c.what+", relative to no history", testenv.Size(1, c.pairs), c.most, func(i int) measured {
 				s := stationtest.LaunchIn(t, historyWorkDir(t, []string{noHistory, c.settings}[i]))
 				defer s.Shutdown()
 				what := c.name + []string{" without history", " with history"}[i]

@@ -58,12 +58,13 @@ func (r *report) end(t *testing.T) {
 	if *speedFile != "" && r.siteTable == "" && r.rows.Len() == 0 {
 		t.Fatalf("%s was not updated, because no case produced a result", *speedFile)
 	}
+	machine := machineText() // before publishing makes the checkout dirty
 	if r.siteTable != "" {
 		publish(t, "## Results for a small site\n", r.siteTable)
 	}
 	if r.rows.Len() > 0 {
 		text := fmt.Sprintf("%s. Medians of %d runs of %v each, with load from %s.\n\n",
-			machineText(), *speedRuns, *speedTime, generatorName(*speedTime))
+			machine, *speedRuns, *speedTime, generatorName(*speedTime))
 		text += "| Case | Measurement | Result | Latency (p99) | CPU per request |\n|---|---|---:|---:|---:|\n"
 		publish(t, "## Results\n", text+r.rows.String())
 	}

@@ -188,7 +188,7 @@ func (r *report) compareServers(t *testing.T, c siteCase, servers []siteServer) 
 			ratio := stationtest.Median(ratios)
 			cells += " (" + times(ratio) + ")"
 			if testenv.Soak && s.name == c.peer && ratio < c.least {
-				r.missTarget("%s: the station reached %.2f of the rate of %s, want at least %v", c.name, ratio, s.name, c.least)
+				r.missTarget("%s: the station reached %.3f of the rate of %s, want at least %v", c.name, ratio, s.name, c.least)
 			}
 		}
 		cells += " |"
