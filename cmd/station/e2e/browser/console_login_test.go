@@ -3,6 +3,7 @@
 package browser_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -14,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
@@ -196,6 +199,40 @@ func TestConsoleLogin(t *testing.T) {
 	o.waitForText("Your login link works once.")
 	o.press("Log in")
 	o.waitForText("This login link has expired or was already used.")
+	s.Shutdown()
+}
+
+// TestConsoleLoginLinkInOpenTab opens a link in a tab that is already at the login page, which changes only the fragment.
+func TestConsoleLoginLinkInOpenTab(t *testing.T) {
+	t.Parallel()
+	s, o := launchOwnName(t)
+	useLink := func() {
+		t.Helper()
+		o.waitForText("Your login link works once.")
+		waitForCondition(t, o.ctx, "the URL has no code", `!location.hash`)
+		o.press("Log in")
+		o.waitForText("This login link has expired or was already used.")
+	}
+	o.open("login#first")
+	useLink()
+
+	// The page has already removed the fragment when the last hashchange event arrives.
+	evaluate[string](o, `location.hash = "second"; location.hash = "third"`)
+	waitForCondition(t, o.ctx, "the previous link's error is gone", `!document.querySelector("[role=alert]")`)
+	useLink()
+
+	// The link is opened while the page is still asking who is logged in.
+	const openDuringRequest = `{
+		const original = fetch
+		fetch = (...args) => { fetch = original; location.hash = "fourth"; return original(...args) }
+	}`
+	do(t, o.ctx, chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		params := page.AddScriptToEvaluateOnNewDocumentParams{Source: openDuringRequest}
+		_, err := cdp.Call(ctx, tab, page.AddScriptToEvaluateOnNewDocument, params)
+		return err
+	}))
+	o.open("login")
+	useLink()
 	s.Shutdown()
 }
 

@@ -1,5 +1,5 @@
 // The login page. It also serves a login that may not read anything.
-import { html, render, useEffect, useState } from '../lib/preact.js';
+import { html, render, useLayoutEffect, useState } from '../lib/preact.js';
 import { send } from './api.js';
 import { can, logOut, me } from './session.js';
 import { hasUnsavedEdits, loadLocal, saveLocal, storageOwner } from './storage.js';
@@ -10,12 +10,12 @@ const loginPage = '/console/login';
 // The page to open after the login. It is stored instead of being part of the URL, because a login link opens in a new tab.
 const returnKey = 'station.return';
 
-// showLogin renders the page. code is the secret from a login link, or ''.
+// showLogin renders the page. code is a signal with the secret from a login link, or ''.
 export function showLogin(code) {
   if (!me && ![home, loginPage].includes(location.pathname)) saveLocal(returnKey, location.pathname + location.search);
   history.replaceState(null, '', loginPage);
   document.title = 'Log in · Station';
-  render(html`<${Login} initialCode=${code} />`, document.body);
+  render(html`<${Login} code=${code} />`, document.body);
 }
 
 async function logIn(credential) {
@@ -26,20 +26,12 @@ async function logIn(credential) {
   location.replace(page);
 }
 
-function Login({ initialCode }) {
-  const [code, setCode] = useState(initialCode);
+function Login({ code }) {
   const [error, setError] = useState(null);
   const [isBusy, setBusy] = useState(false);
-  useEffect(() => {
-    // Opening a link in a tab that already shows this page changes only the fragment.
-    const takeCode = () => {
-      setCode(location.hash.slice(1));
-      setError(null);
-      history.replaceState(null, '', loginPage);
-    };
-    if (location.hash) takeCode();
-    addEventListener('hashchange', takeCode);
-  }, []);
+  useLayoutEffect(() => {
+    if (code.value) setError(null);
+  }, [code.value]);
   const attempt = async action => {
     if (isBusy) return;
     setBusy(true);
@@ -47,7 +39,7 @@ function Login({ initialCode }) {
     try {
       await action();
     } catch (error) {
-      if (error.code === 'invalid_link') setCode('');
+      if (error.code === 'invalid_link') code.value = '';
       setError(error);
       setBusy(false);
     }
@@ -55,7 +47,7 @@ function Login({ initialCode }) {
   // A link needs a click, because some email scanners run a page's scripts.
   const submit = event => {
     event.preventDefault();
-    const credential = code ? { code } : { token: event.target.elements.token.value.trim() };
+    const credential = code.value ? { code: code.value } : { token: event.target.elements.token.value.trim() };
     attempt(() => logIn(credential));
   };
   return html`<main class="login">
@@ -64,10 +56,14 @@ function Login({ initialCode }) {
     <${Status} onLogOut=${() => attempt(logOut)} />
     ${error && html`<p class="failure" role="alert">${error.message}</p>`}
     <form onSubmit=${submit}>
-      ${code ? html`<p>Your login link works once. Use it in the browser where you want to stay logged in.</p>` : html`<${TokenField} />`}
+      ${
+        code.value
+          ? html`<p>Your login link works once. Use it in the browser where you want to stay logged in.</p>`
+          : html`<${TokenField} />`
+      }
       <button class="main" aria-disabled=${isBusy}>Log in</button>
     </form>
-    ${!code && html`<p class="quiet">No token? Ask the station's administrator for a login link.</p>`}
+    ${!code.value && html`<p class="quiet">No token? Ask the station's administrator for a login link.</p>`}
   </main>`;
 }
 

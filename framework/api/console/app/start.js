@@ -1,13 +1,22 @@
 // The entry point. It finds out who is logged in, and then loads either the login page or the console.
-import { html, render } from '../lib/preact.js';
+import { html, render, signal } from '../lib/preact.js';
 import { can, identify, isLocal, me } from './session.js';
 import { loadLocal } from './storage.js';
 
-const isLoginPage = location.pathname === '/console/login';
+const loginPage = '/console/login';
+const isLoginPage = location.pathname === loginPage;
+const code = signal('');
 
-// Remove a login link's code from the address bar and the tab's history before anything else happens.
-const code = isLoginPage ? location.hash.slice(1) : '';
-if (code) history.replaceState(null, '', location.pathname);
+// takeCode keeps a login link's code, and removes it from the address bar and the tab's history.
+function takeCode(url) {
+  if (url.pathname !== loginPage || !url.hash) return;
+  code.value = url.hash.slice(1);
+  history.replaceState(null, '', loginPage);
+}
+
+takeCode(location);
+// Opening a link in a tab that is at the login page changes only the fragment, which may be gone again when the event arrives.
+addEventListener('hashchange', event => takeCode(new URL(event.newURL)));
 
 document.documentElement.dataset.theme = loadLocal('station.theme', 'system');
 
