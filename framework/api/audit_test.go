@@ -73,7 +73,7 @@ func TestAuditNewOperation(t *testing.T) {
 	const path = objectPath + "/things/{thing}"
 	op := &operation{pattern: "PUT " + path, needs: write}
 	op.serve = returns(func(x objectHandler, _ context.Context, _ id.Object, _ args) (*apitypes.OK, error) {
-		if x.r.PathValue("thing") == "bug" {
+		if x.req.r.PathValue("thing") == "bug" {
 			panic("a bug")
 		}
 		return &apitypes.OK{}, nil

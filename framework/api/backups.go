@@ -38,7 +38,7 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 	}
 	list := &apitypes.BackupList{Backups: convertAll(all, toBackup)}
 	if selects {
-		found, err := x.BackupSchedule.Find(x.r.Context(), backups, only)
+		found, err := x.BackupSchedule.Find(x.req.r.Context(), backups, only)
 		if err != nil {
 			return nil, err
 		}
@@ -86,7 +86,7 @@ func (x backupHandler) backupStatus(ctx context.Context, _ id.Object, _ args) (*
 func (x backupHandler) runBackup(ctx context.Context, _ id.Object, p args) (*apitypes.BackupStatus, error) {
 	force := p.is("force")
 	if force {
-		x.entry.Detail = "forced"
+		x.req.entry.Detail = "forced"
 	}
 	return x.startBackupTask(ctx, func() error { return x.BackupSchedule.RequestBackup(force) })
 }
@@ -106,21 +106,21 @@ func (x backupHandler) startBackupTask(ctx context.Context, start func() error) 
 	if err := start(); err != nil {
 		return nil, err
 	}
-	x.statusCode = http.StatusAccepted
+	x.req.statusCode = http.StatusAccepted
 	return before, nil
 }
 
 // restoreKept serves POST /api/restore. As with an uploaded backup, reading stops if the client disconnects.
 func (x backupHandler) restoreKept(ctx context.Context, _ id.Object, p args) error {
 	if schedule.IsReplaced(p["backup_id"]) {
-		r, err := x.BackupSchedule.OpenReplaced(x.r.Context(), p["backup_id"])
+		r, err := x.BackupSchedule.OpenReplaced(x.req.r.Context(), p["backup_id"])
 		if err != nil {
 			return err
 		}
 		defer r.Close() //nolint:errcheck // read-only
 		return x.restoreFrom(ctx, r, p)
 	}
-	return x.BackupSchedule.Restore(x.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
+	return x.BackupSchedule.Restore(x.req.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
 		return p["object"] == "" && !p.is("dry_run"), x.restoreFrom(ctx, r, p)
 	})
 }

@@ -27,21 +27,21 @@ import (
 // readCallBody reads the request body into c.Body and sets c.Type. For a URL-encoded form it also fills c.Form. A
 // multipart form fills only c.Form and c.Uploads; its files are staged as they arrive.
 func (x invoker) readCallBody(c *model.Call) error {
-	if !hasBody(x.r) {
+	if !hasBody(x.req.r) {
 		return nil
 	}
-	sent := x.r.Header.Get("Content-Type")
+	sent := x.req.r.Header.Get("Content-Type")
 	media, boundary, err := contentType(sent)
 	if err != nil {
 		media, boundary = bareMediaType(sent), boundaryOf(sent) // be lenient: users often cannot change what a client sends
 	}
 	if media != "multipart/form-data" {
-		return x.readContent(c, media)
+		return x.req.readContent(c, media)
 	}
-	if err := x.unpackBody(); err != nil {
+	if err := x.req.unpackBody(); err != nil {
 		return err
 	}
-	if err := x.acquire(uploadSlots, 1); err != nil {
+	if err := x.req.acquire(uploadSlots, 1); err != nil {
 		return err
 	}
 	return x.readForm(c, boundary)

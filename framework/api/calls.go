@@ -32,7 +32,7 @@ func (x callHandler) calls(ctx context.Context, object id.Object, p args) (*apit
 // caller.
 func (x callHandler) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
-	body, err := x.readStrictJSON("call", &sent)
+	body, err := x.req.readStrictJSON("call", &sent)
 	if err != nil {
 		return nil, err
 	}
@@ -42,23 +42,23 @@ func (x callHandler) makeCall(ctx context.Context, object id.Object, _ args) (*a
 	}
 	defer done()
 	if home != "" {
-		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
-		return nil, x.forward(x.r.Context(), x.Cluster, home, object)
+		x.req.r.Body, x.req.r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+		return nil, x.req.forward(x.req.r.Context(), x.Cluster, home, object)
 	}
 	if sent.Replay == "" && sent.Method == "" {
 		return nil, errs.New(errs.Invalid, "bad_body",
 			`Set "replay" to the request ID of a failed call, or set "method" to make a new call.`)
 	}
 	if sent.Replay == "" {
-		x.entry.Detail = sent.Method // the path might contain a secret
+		x.req.entry.Detail = sent.Method // the path might contain a secret
 		return x.sendCall(ctx, object, &sent.ObjectRequest)
 	}
-	x.entry.Detail = "replay of " + sent.Replay
-	c, err := x.Monitor.CallToReplay(object, sent.Replay, x.id, sent.Force)
+	x.req.entry.Detail = "replay of " + sent.Replay
+	c, err := x.Monitor.CallToReplay(object, sent.Replay, x.req.id, sent.Force)
 	if err != nil {
 		return nil, err
 	}
-	c.RequestID = x.id
+	c.RequestID = x.req.id
 	result, err := x.replayCall(ctx, &c)
 	return x.callResult(ctx, &c, result, err), nil
 }
@@ -69,8 +69,8 @@ func (x callHandler) sendCall(ctx context.Context, object id.Object, w *apitypes
 	if err != nil {
 		return nil, err
 	}
-	defer inner.release()
-	err = inner.allow(call, object)
+	defer inner.req.release()
+	err = inner.req.allow(call, object)
 	if err == nil {
 		err = inner.readCallBody(&c)
 	}
@@ -83,7 +83,7 @@ func (x callHandler) sendCall(ctx context.Context, object id.Object, w *apitypes
 }
 
 func (x callHandler) callResult(ctx context.Context, c *model.Call, result model.Result, err error) *apitypes.CallResult {
-	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.id, Response: x.renderResponse(ctx, c, result, err, nil)}
+	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.req.id, Response: x.renderResponse(ctx, c, result, err, nil)}
 }
 
 func (x callHandler) toCall(c *recorder.EndedCall) apitypes.Call {
@@ -114,7 +114,7 @@ func (x callHandler) toCall(c *recorder.EndedCall) apitypes.Call {
 		Replayable:    c.Sent != nil && c.Sent.Lost == "",
 		ReplayedAs:    c.ReplayedAs,
 	}
-	if x.scope().Contains(c.Caller) {
+	if x.req.scope().Contains(c.Caller) {
 		call.CallerObjectID = c.Caller
 	}
 	if c.Sent == nil {

@@ -33,14 +33,14 @@ func (x monitorHandler) changes(ctx context.Context, _ id.Object, p args) error 
 		timeutil.Sleep(ctx, changesPause-time.Since(lastEvent))
 		lastEvent = time.Now()
 		q.Wait = max(heartbeatInterval-time.Since(lastBeat), 0)
-		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+x.operationTimeout())
+		pollCtx, cancel := context.WithTimeout(ctx, q.Wait+x.req.operationTimeout())
 		defer cancel()
 		c, err := x.Views.Changes(pollCtx, q)
 		return func() error {
 			event := toChangeEvent(&c)
 			if time.Since(lastBeat) >= heartbeatInterval {
 				lastBeat = time.Now()
-				heartbeat, err := x.heartbeats.last(ctx, x)
+				heartbeat, err := x.req.heartbeats.last(ctx, x)
 				if err != nil {
 					return err
 				}
@@ -67,8 +67,8 @@ type heartbeatCache struct {
 }
 
 func (b *heartbeatCache) last(ctx context.Context, x monitorHandler) (*apitypes.Heartbeat, error) {
-	if x.scope() != "" { // the cached heartbeat covers all objects
-		ctx, cancel := context.WithTimeout(ctx, x.operationTimeout())
+	if x.req.scope() != "" { // the cached heartbeat covers all objects
+		ctx, cancel := context.WithTimeout(ctx, x.req.operationTimeout())
 		defer cancel()
 		return x.buildHeartbeat(ctx)
 	}
@@ -78,7 +78,7 @@ func (b *heartbeatCache) last(ctx context.Context, x monitorHandler) (*apitypes.
 		return b.heartbeat, nil
 	}
 	// Other clients need the result even if this client disconnects.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), x.operationTimeout())
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), x.req.operationTimeout())
 	defer cancel()
 	heartbeat, err := x.buildHeartbeat(ctx)
 	if err == nil {
@@ -89,7 +89,7 @@ func (b *heartbeatCache) last(ctx context.Context, x monitorHandler) (*apitypes.
 
 func (x monitorHandler) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	var stations cluster.Info
-	if x.scope() == "" {
+	if x.req.scope() == "" {
 		stations = x.Cluster.Info(ctx)
 	}
 	stats, err := x.stats(ctx, "", args{})
@@ -100,20 +100,20 @@ func (x monitorHandler) buildHeartbeat(ctx context.Context) (*apitypes.Heartbeat
 	if err != nil {
 		return nil, err
 	}
-	return &apitypes.Heartbeat{Stations: x.toStations(&stations), Stats: stats.Stats, Summary: summary.HealthSummary}, nil
+	return &apitypes.Heartbeat{Stations: x.req.toStations(&stations), Stats: stats.Stats, Summary: summary.HealthSummary}, nil
 }
 
 // changesQuery parses the parameters of /api/changes.
 func (x monitorHandler) changesQuery(p args) (q observe.ChangesQuery, err error) {
-	q.Cursor, q.Only = p["cursor"], x.scope()
-	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // overrides the cursor, because a browser reconnects with the original URL
+	q.Cursor, q.Only = p["cursor"], x.req.scope()
+	if id := x.req.r.Header.Get("Last-Event-Id"); id != "" { // overrides the cursor, because a browser reconnects with the original URL
 		q.Cursor = id
 	}
 	if names, some := p["object"]; some {
 		for name := range strings.SplitSeq(names, ",") {
 			object, err := id.ParseObject(name)
 			if err == nil {
-				err = x.allow(read, object)
+				err = x.req.allow(read, object)
 			}
 			if err != nil {
 				return q, err
@@ -182,13 +182,13 @@ func (x monitorHandler) sendChanges(c *observe.Changes, event *apitypes.ChangeEv
 	for i := range c.Entries {
 		size += int64(len(c.Entries[i].Message) + len(c.Entries[i].Fields))
 	}
-	if err := x.acquire(bodyMemory, size); err != nil {
+	if err := x.req.acquire(bodyMemory, size); err != nil {
 		return err
 	}
-	defer x.release()
+	defer x.req.release()
 	text, err := encodeJSON(event)
 	if err == nil {
-		x.event("id: %s\ndata: %s\n", c.Next, text)
+		x.req.event("id: %s\ndata: %s\n", c.Next, text)
 	}
 	return err
 }

@@ -26,10 +26,10 @@ func isConsole(path string) bool {
 
 // console serves the console's page, one of its static files, or the documentation.
 func (x consoleHandler) console(_ context.Context, _ id.Object, p args) error {
-	if isDocs(x.r.URL.Path) {
+	if isDocs(x.req.r.URL.Path) {
 		return x.docs(p)
 	}
-	name, isFile := strings.CutPrefix(x.r.URL.Path, consoleFiles)
+	name, isFile := strings.CutPrefix(x.req.r.URL.Path, consoleFiles)
 	if !isFile {
 		name = console.Page
 	}
@@ -37,16 +37,16 @@ func (x consoleHandler) console(_ context.Context, _ id.Object, p args) error {
 	if err != nil {
 		return errs.New(errs.NotFound, "no_such_path", "The console has no file %q.", clip(name))
 	}
-	header := x.w.Header()
+	header := x.req.w.Header()
 	for name, value := range console.Headers {
 		header[name] = []string{value}
 	}
 	header["Content-Type"], header["Cache-Control"] = []string{f.Type}, []string{"no-cache"}
 	header["Etag"] = []string{f.ETag}
-	compress := x.negotiate(int64(len(f.Text)))
-	x.trimGzipTags()
-	if x.clientHasETag(header["Etag"]) {
-		x.send(http.StatusNotModified, nil)
+	compress := x.req.negotiate(int64(len(f.Text)))
+	x.req.trimGzipTags()
+	if x.req.clientHasETag(header["Etag"]) {
+		x.req.send(http.StatusNotModified, nil)
 		return nil
 	}
 	text := f.Text
@@ -54,7 +54,7 @@ func (x consoleHandler) console(_ context.Context, _ id.Object, p args) error {
 		markGzipped(header)
 		text = f.Packed
 	}
-	x.send(http.StatusOK, text)
+	x.req.send(http.StatusOK, text)
 	return nil
 }
 
@@ -65,11 +65,11 @@ func (x consoleHandler) openObject(ctx context.Context, _ id.Object, p args) err
 	if err != nil {
 		return err
 	}
-	if err := x.allow(read, object); err != nil {
+	if err := x.req.allow(read, object); err != nil {
 		return err
 	}
-	if x.Token == nil {
-		x.seeOther(x.linkTo(object))
+	if x.req.Token == nil {
+		x.req.seeOther(x.linkTo(object))
 		return nil
 	}
 	declared, err := x.Sources.Access.DeclaredBy(ctx, object)
@@ -80,23 +80,23 @@ func (x consoleHandler) openObject(ctx context.Context, _ id.Object, p args) err
 		return errs.New(errs.NotFound, "no_such_path", "The object %q has no public site because it does not set `object.host`.", object)
 	}
 	site := url.URL{Scheme: "http", Host: urlHost(declared.Hosts[0]), Path: "/"}
-	if x.Secure {
+	if x.req.Secure {
 		site.Scheme = "https"
 	}
-	if port := portOf(x.r.Host); port != "" && x.ObjectsOnly {
+	if port := portOf(x.req.r.Host); port != "" && x.req.ObjectsOnly {
 		site.Host += ":" + port
 	}
-	x.seeOther(site.String())
+	x.req.seeOther(site.String())
 	return nil
 }
 
 // home serves "/". It redirects browsers to the console. Clients that do not prefer HTML get the usual 404.
 func (x consoleHandler) home(context.Context, id.Object, args) error {
-	x.w.Header()["Vary"] = []string{"Accept"}
-	if !prefersHTML(x.r.Header["Accept"]) {
-		return x.noSuchPath()
+	x.req.w.Header()["Vary"] = []string{"Accept"}
+	if !prefersHTML(x.req.r.Header["Accept"]) {
+		return x.req.noSuchPath()
 	}
-	x.seeOther(consolePath)
+	x.req.seeOther(consolePath)
 	return nil
 }
 

@@ -21,7 +21,7 @@ import (
 // exportCSV serves GET /api/objects/{id}/state/csv. It encodes the rows twice. The first pass only measures the size, so that clients can
 // show download progress even though the station never holds the whole file.
 func (x stateHandler) exportCSV(ctx context.Context, object id.Object, p args) error {
-	release, err := x.acquireSlot(exportSlots, exportsPerToken)
+	release, err := x.req.acquireSlot(exportSlots, exportsPerToken)
 	if err != nil {
 		return err
 	}
@@ -41,14 +41,14 @@ func (x stateHandler) exportCSV(ctx context.Context, object id.Object, p args) e
 	if err != nil {
 		return err
 	}
-	header := x.w.Header()
+	header := x.req.w.Header()
 	header["Content-Type"] = []string{"text/csv; charset=utf-8"}
 	header["Content-Length"] = []string{strconv.Itoa(size)}
 	header["Content-Disposition"] = []string{`attachment; filename="` + string(object) + `.csv"`} // an object ID needs no escaping
 	header["Cache-Control"] = []string{"no-store"}
-	x.headerSent = true
-	x.w.WriteHeader(http.StatusOK)
-	if x.r.Method != http.MethodHead && table.writeTo(ctx, x.w) != nil {
+	x.req.headerSent = true
+	x.req.w.WriteHeader(http.StatusOK)
+	if x.req.r.Method != http.MethodHead && table.writeTo(ctx, x.req.w) != nil {
 		panic(http.ErrAbortHandler) // the client has disconnected, or its token is no longer valid
 	}
 	return nil

@@ -76,7 +76,7 @@ func (x stateHandler) state(ctx context.Context, object id.Object, p args) (*api
 		response.ExpiresAt = expires
 	}
 	if one {
-		x.setETag(storage.Hash(page[0].Value))
+		x.req.setETag(storage.Hash(page[0].Value))
 	}
 	if more && !one {
 		response.NextCursor = cursorOf(page[len(page)-1].Key)
@@ -90,22 +90,22 @@ func (x stateHandler) setState(ctx context.Context, object id.Object, p args) (*
 	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
-	if err := x.requireUncompressed(); err != nil {
+	if err := x.req.requireUncompressed(); err != nil {
 		return nil, err
 	}
-	media, _, err := contentType(x.r.Header.Get("Content-Type"))
+	media, _, err := contentType(x.req.r.Header.Get("Content-Type"))
 	if err != nil {
 		return nil, err
 	}
 	if media != "" && media != formType && media != "text/plain" && !isJSON(media) {
 		return nil, errs.New(errs.Unsupported, "", "Send the value as JSON, with the Content-Type application/json.")
 	}
-	value, err := x.readBody()
+	value, err := x.req.readBody()
 	if err != nil {
 		return nil, err
 	}
-	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
-	s.Operator, _ = x.actor()
+	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.req.id}
+	s.Operator, _ = x.req.actor()
 	if field, ok := p["field"]; ok && field == "" { // must not replace the whole value
 		return nil, errs.New(errs.Invalid, "bad_parameter", `The parameter "field" is empty. Omit it to set the whole value.`)
 	}
@@ -116,11 +116,11 @@ func (x stateHandler) setState(ctx context.Context, object id.Object, p args) (*
 		}
 		s.TTL = &ttl
 	}
-	s.IfMatch, err = x.matchTag("key")
+	s.IfMatch, err = x.req.matchTag("key")
 	if err != nil {
 		return nil, err
 	}
-	s.IfAbsent, err = x.ifAbsent()
+	s.IfAbsent, err = x.req.ifAbsent()
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (x stateHandler) setState(ctx context.Context, object id.Object, p args) (*
 	if err != nil {
 		return nil, err
 	}
-	x.setETag(hash)
+	x.req.setETag(hash)
 	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "Set the key"), Key: p["key"]}, nil
 }
 
@@ -137,15 +137,15 @@ func (x stateHandler) deleteState(ctx context.Context, object id.Object, p args)
 	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
-	match, err := x.matchTag("key")
+	match, err := x.req.matchTag("key")
 	if err == nil {
-		err = x.refuseConditions("If-None-Match")
+		err = x.req.refuseConditions("If-None-Match")
 	}
 	if err != nil {
 		return nil, err
 	}
-	operator, _ := x.actor()
-	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id, Operator: operator})
+	operator, _ := x.req.actor()
+	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.req.id, Operator: operator})
 	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "Deleted the key"), Key: p["key"]}, err
 }
 
@@ -159,11 +159,11 @@ func (x stateHandler) requireKey(p args) error {
 
 // file serves GET /api/objects/{id}/files/{name}.
 func (x fileHandler) file(ctx context.Context, object id.Object, _ args) error {
-	f, err := x.statFile(ctx, object, x.r.PathValue("name"))
+	f, err := x.statFile(ctx, object, x.req.r.PathValue("name"))
 	if err != nil {
 		return err
 	}
-	header := x.w.Header()
+	header := x.req.w.Header()
 	if f.Type != "" {
 		header["Content-Type"] = []string{f.Type}
 	}
@@ -175,31 +175,31 @@ func (x fileHandler) file(ctx context.Context, object id.Object, _ args) error {
 
 // putFile serves PUT /api/objects/{id}/files/{name}. It streams the request body to storage.
 func (x fileHandler) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
-	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
+	f := model.FileChange{Object: object, Name: x.req.r.PathValue("name"), RequestID: x.req.id}
 	var err error
 	f.Type, err = x.fileType()
 	if err != nil {
 		return nil, err
 	}
-	f.IfMatch, err = x.matchTag("file")
+	f.IfMatch, err = x.req.matchTag("file")
 	if err != nil {
 		return nil, err
 	}
-	f.IfAbsent, err = x.ifAbsent()
+	f.IfAbsent, err = x.req.ifAbsent()
 	if err != nil {
 		return nil, err
 	}
-	if err := x.acquire(uploadSlots, 1); err != nil {
+	if err := x.req.acquire(uploadSlots, 1); err != nil {
 		return nil, err
 	}
-	stored, isNew, err := x.storeFile(ctx, f, x.body())
+	stored, isNew, err := x.storeFile(ctx, f, x.req.body())
 	if err != nil {
 		return nil, err
 	}
-	x.setETag(stored.Hash)
+	x.req.setETag(stored.Hash)
 	message := "Replaced the file"
 	if isNew {
-		message, x.statusCode = "Stored the file", http.StatusCreated
+		message, x.req.statusCode = "Stored the file", http.StatusCreated
 	}
 	return &apitypes.FileStored{ObjectConfirmation: confirmObject(object, message), File: toFile(&stored)}, nil
 }
@@ -217,13 +217,13 @@ func (x *exchange) ifAbsent() (bool, error) {
 
 // fileType returns the media type of an uploaded file. It ignores formType, which curl sends by default.
 func (x fileHandler) fileType() (string, error) {
-	if err := x.requireUncompressed(); err != nil {
+	if err := x.req.requireUncompressed(); err != nil {
 		return "", err
 	}
-	if x.r.Header.Get("Content-Range") != "" {
+	if x.req.r.Header.Get("Content-Range") != "" {
 		return "", errs.New(errs.Invalid, "bad_body", "Content-Range is not supported. Upload the whole file in one request.")
 	}
-	sent := strings.TrimSpace(x.r.Header.Get("Content-Type"))
+	sent := strings.TrimSpace(x.req.r.Header.Get("Content-Type"))
 	if sent == "" {
 		return "", nil
 	}
@@ -241,10 +241,10 @@ func (x fileHandler) fileType() (string, error) {
 
 // deleteFile serves DELETE /api/objects/{id}/files/{name}.
 func (x fileHandler) deleteFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileDeleted, error) {
-	match, err := x.matchTag("file")
+	match, err := x.req.matchTag("file")
 	if err != nil {
 		return nil, err
 	}
-	err = x.removeFile(ctx, model.FileChange{Object: object, Name: x.r.PathValue("name"), IfMatch: match, RequestID: x.id})
-	return &apitypes.FileDeleted{ObjectConfirmation: confirmObject(object, "Deleted the file"), Name: x.r.PathValue("name")}, err
+	err = x.removeFile(ctx, model.FileChange{Object: object, Name: x.req.r.PathValue("name"), IfMatch: match, RequestID: x.req.id})
+	return &apitypes.FileDeleted{ObjectConfirmation: confirmObject(object, "Deleted the file"), Name: x.req.r.PathValue("name")}, err
 }

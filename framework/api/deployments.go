@@ -22,10 +22,10 @@ const deployTimeout = 10 * time.Minute
 // readDeployRequest decodes a release from the request body. It rejects unknown fields. If a misspelled "plan_id" were ignored, the station
 // could apply a plan that the user has not confirmed.
 func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
-	media, _, err := contentType(x.r.Header.Get("Content-Type"))
+	media, _, err := contentType(x.req.r.Header.Get("Content-Type"))
 	var c model.Call
 	if err == nil && media != "multipart/form-data" {
-		err = x.readContent(&c, media)
+		err = x.req.readContent(&c, media)
 	}
 	if err != nil {
 		return deploys.Request{}, err
@@ -37,7 +37,7 @@ func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
 	if err := jsonFields(c.Body, "deployment", &sent); err != nil {
 		return deploys.Request{}, err
 	}
-	author, _ := x.actor()
+	author, _ := x.req.actor()
 	pulled := map[string]deploys.Pulled{}
 	for path, file := range sent.Pulled {
 		pulled[path] = deploys.Pulled(file)
@@ -103,16 +103,16 @@ func (x deploymentHandler) createDeployment(ctx context.Context, _ id.Object, _ 
 		return nil, err
 	}
 	if d == nil {
-		x.entry.Detail = "unchanged"
+		x.req.entry.Detail = "unchanged"
 		return &apitypes.Deployed{Confirmation: confirm("No changes: the station already runs this release")}, nil
 	}
-	x.entry.Target = strconv.FormatUint(d.Number, 10)
-	x.entry.Detail = fmt.Sprintf("changes: %d", len(d.Changes))
+	x.req.entry.Target = strconv.FormatUint(d.Number, 10)
+	x.req.entry.Detail = fmt.Sprintf("changes: %d", len(d.Changes))
 	if d.RollsBack > 0 {
-		x.entry.Detail += fmt.Sprintf(", rolls back deployment %d", d.RollsBack)
+		x.req.entry.Detail += fmt.Sprintf(", rolls back deployment %d", d.RollsBack)
 	}
 	if r.Force {
-		x.entry.Detail += ", forced"
+		x.req.entry.Detail += ", forced"
 	}
 	return &apitypes.Deployed{Confirmation: confirm(fmt.Sprintf("Deployment %d is live", d.Number)), Deployment: new(toDeployment(d))}, nil
 }
@@ -142,10 +142,10 @@ func (x deploymentHandler) deployments(_ context.Context, _ id.Object, p args) (
 
 // findDeployment returns the deployment specified in the request path.
 func (x deploymentHandler) findDeployment() (*deploys.Deployment, error) {
-	number, err := strconv.ParseUint(x.r.PathValue("n"), 10, 64)
+	number, err := strconv.ParseUint(x.req.r.PathValue("n"), 10, 64)
 	if err != nil {
 		return nil, errs.New(errs.NotFound, "no_such_deployment",
-			"%q is not a deployment number. Deployments are numbered from 1.", clip(x.r.PathValue("n")))
+			"%q is not a deployment number. Deployments are numbered from 1.", clip(x.req.r.PathValue("n")))
 	}
 	return x.Deploy.Get(number)
 }
@@ -169,7 +169,7 @@ func (x deploymentHandler) deploymentDiff(ctx context.Context, _ id.Object, _ ar
 	if err := x.Deploy.Diff(ctx, &diff, d); err != nil {
 		return err
 	}
-	x.sendText("text/plain; charset=utf-8", diff.Bytes())
+	x.req.sendText("text/plain; charset=utf-8", diff.Bytes())
 	return nil
 }
 

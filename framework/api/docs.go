@@ -12,8 +12,8 @@ func isDocs(path string) bool { return strings.HasPrefix(path+"/", docsite.Prefi
 
 // docs serves a documentation page, or the search results for the query parameter q.
 func (x consoleHandler) docs(p args) error {
-	if x.AtDomain && p["q"] != "" { // a search takes too much CPU time to offer it to the whole internet
-		if err := x.allow(identified, ""); err != nil {
+	if x.req.AtDomain && p["q"] != "" { // a search takes too much CPU time to offer it to the whole internet
+		if err := x.req.allow(identified, ""); err != nil {
 			return err
 		}
 	}
@@ -21,7 +21,7 @@ func (x consoleHandler) docs(p args) error {
 	if err != nil {
 		return err
 	}
-	topic := strings.Trim(strings.TrimPrefix(x.r.URL.Path+"/", docsite.Prefix), "/")
+	topic := strings.Trim(strings.TrimPrefix(x.req.r.URL.Path+"/", docsite.Prefix), "/")
 	page, status := site.Page(topic), http.StatusOK
 	var body []byte
 	switch {
@@ -36,13 +36,13 @@ func (x consoleHandler) docs(p args) error {
 	if err != nil {
 		return err
 	}
-	header := x.w.Header()
+	header := x.req.w.Header()
 	for name, value := range console.Headers {
 		// Unlike the console, these pages need to submit a search form.
 		header.Set(name, strings.Replace(value, "form-action 'none'", "form-action 'self'", 1))
 	}
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	header.Set("Cache-Control", "no-cache")
-	x.send(status, body)
+	x.req.send(status, body)
 	return nil
 }

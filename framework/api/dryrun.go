@@ -27,7 +27,7 @@ import (
 // try serves POST /api/try. The dry run executes on the object's home station, because it needs a copy of the object's data.
 func (x callHandler) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
 	var w apitypes.DryRunRequest
-	sent, err := x.readStrictJSON("dry run", &w)
+	sent, err := x.req.readStrictJSON("dry run", &w)
 	if err != nil {
 		return nil, err
 	}
@@ -35,18 +35,18 @@ func (x callHandler) try(ctx context.Context, _ id.Object, _ args) (*apitypes.Dr
 	if err := reserved.Check(object); err != nil {
 		return nil, err
 	}
-	if err := x.allow(deploy, object); err != nil {
+	if err := x.req.allow(deploy, object); err != nil {
 		return nil, err
 	}
 	if home := x.Cluster.Elsewhere(x.Views.ReplayTarget(ctx, object, w.Replay)); home != "" {
-		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
-		return nil, x.forward(ctx, x.Cluster, home, object)
+		x.req.r.Body, x.req.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
+		return nil, x.req.forward(ctx, x.Cluster, home, object)
 	}
 	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
 	t := sources.DryRun{
-		Call:    model.Call{Object: object, RequestID: x.id},
+		Call:    model.Call{Object: object, RequestID: x.req.id},
 		Replay:  w.Replay,
 		Job:     w.Job,
 		Replies: make([]sources.Reply, len(w.Replies)),
@@ -69,11 +69,11 @@ func (x callHandler) try(ctx context.Context, _ id.Object, _ args) (*apitypes.Dr
 		return nil, err
 	}
 	t.Call = c
-	defer inner.release()
+	defer inner.req.release()
 	defer x.runner.DropUploads(&t.Call)
-	inner.usesDraft = t.Draft != nil
-	if !inner.usesDraft { // a draft declares its own access rules
-		err = inner.allow(call, object)
+	inner.req.usesDraft = t.Draft != nil
+	if !inner.req.usesDraft { // a draft declares its own access rules
+		err = inner.req.allow(call, object)
 	}
 	if err == nil {
 		err = inner.readCallBody(&t.Call)
@@ -109,7 +109,7 @@ func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication
 
 // describedCall returns a simulated exchange and a call for the request that w describes. The call has no body yet.
 func (x invoker) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (invoker, model.Call, error) {
-	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
+	r, err := buildRequest(ctx, w, x.req.siteOf(string(object)))
 	if err != nil {
 		return invoker{}, model.Call{}, err
 	}
@@ -120,26 +120,27 @@ func (x invoker) describedCall(ctx context.Context, object id.Object, w *apitype
 	if w.Passed != nil && !bytes.HasPrefix(w.Passed, []byte("{")) {
 		return invoker{}, model.Call{}, errs.New(errs.Invalid, "bad_body", `The field "passed" must be a JSON object.`)
 	}
-	caller := x.Caller
+	caller := x.req.Caller
 	if w.Visitor {
 		caller = id.Caller{}
 	}
 	inner := x.simulatedExchange(object, r, caller)
-	inner.Guard.Passed = w.Passed
+	inner.req.Guard.Passed = w.Passed
 	return inner, inner.newCall(object, query), nil
 }
 
 // simulatedExchange returns an invoker whose exchange treats r as a request to the object's site and buffers the response.
 func (x invoker) simulatedExchange(object id.Object, r *http.Request, caller id.Caller) invoker {
 	inner := x
-	inner.exchange = &exchange{
-		listener: x.listener, w: &responseBuffer{header: http.Header{}, limit: maxBufferedResponse}, r: r, id: x.id, simulated: true,
-		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
+	inner.req = &exchange{
+		listener: x.req.listener, w: &responseBuffer{header: http.Header{}, limit: maxBufferedResponse},
+		r: r, id: x.req.id, simulated: true,
+		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.req.Client, Secure: x.req.Secure},
 	}
 	if caller.Has(id.RoleOperator) {
-		inner.Token = x.Token
+		inner.req.Token = x.req.Token
 	} else {
-		inner.Proxy = "X-Forwarded-For" // selects the visitor's version of error pages
+		inner.req.Proxy = "X-Forwarded-For" // selects the visitor's version of error pages
 	}
 	return inner
 }
@@ -312,8 +313,8 @@ func (x invoker) renderResponse(
 	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.DryRunResult,
 ) apitypes.ObjectResponse {
 	inner := x.simulatedExchange(c.Object, requestOf(ctx, c), c.Caller)
-	defer inner.release()
-	inner.invoked, inner.dryRun = true, dryRun
+	defer inner.req.release()
+	inner.req.invoked, inner.req.dryRun = true, dryRun
 	if c.Job != nil { // a job's return value is discarded
 		r.Status = http.StatusNoContent
 	}
@@ -321,9 +322,9 @@ func (x invoker) renderResponse(
 		err = inner.sendResult(c.Object, r)
 	}
 	if err != nil {
-		inner.fail(err)
+		inner.req.fail(err)
 	}
-	a, _ := inner.w.(*responseBuffer)
+	a, _ := inner.req.w.(*responseBuffer)
 	response := apitypes.ObjectResponse{Status: a.status, Headers: map[string]string{}, BodyTruncated: a.cut}
 	if err == nil && !r.Passed {
 		response.Topics = r.Topics

@@ -64,10 +64,10 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 // browser would otherwise stay on the previous page, which makes the station look broken.
 func (x invoker) sendEmptyResultPage() {
 	p := errorPage{
-		Style: template.CSS(errorStyle), RequestID: x.id,
+		Style: template.CSS(errorStyle), RequestID: x.req.id,
 		Message: "The script returned nothing, so a visitor’s browser would stay on the previous page. Is a “return” missing?",
 	}
-	x.sendPage(http.StatusOK, p.write("error"), []string{errorPolicy})
+	x.req.sendPage(http.StatusOK, p.write("error"), []string{errorPolicy})
 }
 
 func (x *exchange) sendPage(status int, page []byte, policy []string) {

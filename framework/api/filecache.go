@@ -28,18 +28,18 @@ type fileSection struct {
 // cachedCopy returns the copy from which to send part of a file, or nil if the file must be read from storage. If the copy is compressed,
 // cachedCopy updates the part and the response headers. The caller must release the copy.
 func (x fileTransfer) cachedCopy(object id.Object, f *storage.File, part *fileSection, compress bool) *filecache.Copy {
-	if x.cache == nil || x.dryRun != nil {
+	if x.cache == nil || x.req.dryRun != nil {
 		return nil
 	}
 	r := filecache.Request{Object: object, File: f, Gzip: compress}
 	if part.size == f.Size { // a request for one byte must not make the station read the whole file
 		r.Open = func() (io.ReadCloser, error) { return x.readFile(object, f, 0) }
 	}
-	cached := x.cache.Get(x.r.Context(), r)
+	cached := x.cache.Get(x.req.r.Context(), r)
 	if cached != nil && compress {
 		part.size = cached.Size
-		markGzipped(x.w.Header())
-		x.w.Header()["Content-Length"] = []string{strconv.FormatInt(cached.Size, 10)}
+		markGzipped(x.req.w.Header())
+		x.req.w.Header()["Content-Length"] = []string{strconv.FormatInt(cached.Size, 10)}
 	}
 	return cached
 }
@@ -47,15 +47,15 @@ func (x fileTransfer) cachedCopy(object id.Object, f *storage.File, part *fileSe
 // sendCopy sends part of a cached file, through the transport if possible.
 func (x fileTransfer) sendCopy(cached *filecache.Copy, part fileSection) error {
 	// The transport cannot stop a download when its token is revoked.
-	if w, ok := x.w.(fileSender); ok && x.Token == nil && w.SendFile(part.status, cached.Path, part.from, part.size) {
-		x.headerSent = true
+	if w, ok := x.req.w.(fileSender); ok && x.req.Token == nil && w.SendFile(part.status, cached.Path, part.from, part.size) {
+		x.req.headerSent = true
 		return nil
 	}
 	f, err := os.Open(cached.Path)
 	if err != nil {
-		x.onlyStationHeaders()
+		x.req.onlyStationHeaders()
 		return errs.Wrap(errs.Unavailable, "api.sendCopy", err, "The file could not be read. Try again.")
 	}
 	defer f.Close() //nolint:errcheck // read-only
-	return x.sendStream(part.status, io.NewSectionReader(f, part.from, part.size), part.size)
+	return x.req.sendStream(part.status, io.NewSectionReader(f, part.from, part.size), part.size)
 }

@@ -20,15 +20,15 @@ import (
 // putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/. The body is a tar archive, whose files are streamed to
 // storage.
 func (x fileHandler) putFolder(ctx context.Context, object id.Object, p args) (*apitypes.FolderStored, error) {
-	if err := x.tarBody(); err != nil {
+	if err := x.req.tarBody(); err != nil {
 		return nil, err
 	}
-	if err := x.refuseConditions("If-Match"); err != nil {
+	if err := x.req.refuseConditions("If-Match"); err != nil {
 		return nil, err
 	}
-	f := model.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.id}
+	f := model.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.req.id}
 	var err error
-	f.IfAbsent, err = x.ifAbsent()
+	f.IfAbsent, err = x.req.ifAbsent()
 	if err != nil {
 		return nil, err
 	}
@@ -68,11 +68,11 @@ type folderTar struct {
 
 // openFolderTar acquires an upload slot and returns a reader for the request body.
 func (x fileHandler) openFolderTar() (*folderTar, error) {
-	if err := x.acquire(uploadSlots, 1); err != nil {
+	if err := x.req.acquire(uploadSlots, 1); err != nil {
 		return nil, err
 	}
-	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, x.limits.Files+tarOverhead)
-	t := &folderTar{body: x.body()}
+	x.req.r.Body = http.MaxBytesReader(x.req.w, x.req.r.Body, x.req.limits.Files+tarOverhead)
+	t := &folderTar{body: x.req.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, unexpectedEOF{}))
 	return t, nil
 }

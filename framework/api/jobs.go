@@ -29,7 +29,7 @@ func (x jobHandler) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.Jo
 			return nil, badCursor()
 		}
 	}
-	list, more, err := x.Jobs.Summaries(ctx, q, x.scope())
+	list, more, err := x.Jobs.Summaries(ctx, q, x.req.scope())
 	next := id.Object("")
 	if more {
 		next = list[len(list)-1].Object
@@ -102,11 +102,11 @@ func toJobRun(r *scheduler.JobRun) apitypes.JobRun {
 // manageJobs serves POST /api/objects/{id}/jobs.
 func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
 	var sent apitypes.JobRequest
-	if err := x.readJSON("job", &sent); err != nil {
+	if err := x.req.readJSON("job", &sent); err != nil {
 		return nil, err
 	}
-	x.entry.Target, x.entry.Detail = sent.Name, sent.Action
-	order := scheduler.JobOrder{Object: object, Action: scheduler.JobAction(sent.Action), Name: sent.Name, RequestID: x.id}
+	x.req.entry.Target, x.req.entry.Detail = sent.Name, sent.Action
+	order := scheduler.JobOrder{Object: object, Action: scheduler.JobAction(sent.Action), Name: sent.Name, RequestID: x.req.id}
 	result := func(message string) *apitypes.JobResult {
 		return &apitypes.JobResult{ObjectConfirmation: confirmObject(object, message)}
 	}
@@ -118,7 +118,7 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 	case sent.All:
 		return nil, errs.New(errs.Invalid, "bad_body", `The option "all" applies only to canceling a job named "%sID".`, messages.JobPrefix)
 	case order.Action == scheduler.ResumeJobs:
-		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.id)
+		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.req.id)
 		if !resumed {
 			return result("The object's jobs were not paused"), err
 		}
@@ -126,7 +126,7 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 	case order.Action != scheduler.RunJob && order.Action != scheduler.RetryJob && order.Action != scheduler.CancelJob:
 		return nil, errs.New(errs.Invalid, "bad_body", `The field "action" must be "run", "retry", "cancel" or "resume".`)
 	case order.Action == scheduler.RetryJob && sent.Name == "":
-		n, err := x.Jobs.RetryJobs(ctx, object, x.id)
+		n, err := x.Jobs.RetryJobs(ctx, object, x.req.id)
 		return result(fmt.Sprintf("Failed jobs queued for retry: %d", n)), err
 	case order.Action == scheduler.CancelJob && sent.Name == "":
 		message, err := x.cancelFailedJobs(ctx, object)
@@ -151,7 +151,7 @@ func (x jobHandler) manageJobs(ctx context.Context, object id.Object, _ args) (*
 
 // cancelFailedJobs cancels an object's permanently failed jobs and describes the result.
 func (x jobHandler) cancelFailedJobs(ctx context.Context, object id.Object) (string, error) {
-	n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
+	n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.req.id)
 	if err != nil {
 		return "", err
 	}

@@ -22,7 +22,7 @@ func (x monitorHandler) logs(ctx context.Context, object id.Object, p args) (*ap
 	if err != nil {
 		return nil, err
 	}
-	page, err := x.Logs.Within(x.scope()).Read(ctx, q)
+	page, err := x.Logs.Within(x.req.scope()).Read(ctx, q)
 	if page.Next == "" || len(page.Entries) == q.Limit {
 		page.Scanned = 0 // reported only if the scan stopped early
 	}

@@ -83,8 +83,8 @@ func toReplica(r *membership.Replica) apitypes.Replica {
 // test serves POST /api/objects/{id}/test. It tests the draft in the body or, without a body, the live version.
 // Test failures are reported in a successful response, but a draft that would be rejected on save causes an error.
 func (x sourceHandler) test(ctx context.Context, object id.Object, _ args) (*apitypes.TestReport, error) {
-	if x.r.Method != http.MethodPost || x.r.ContentLength == 0 { // the alias ?test=true is a GET
-		report, err := x.Sources.Runner.Test(ctx, object, x.scope())
+	if x.req.r.Method != http.MethodPost || x.req.r.ContentLength == 0 { // the alias ?test=true is a GET
+		report, err := x.Sources.Runner.Test(ctx, object, x.req.scope())
 		return toTestReport(&report), err
 	}
 	if err := x.allowSourceChange(object); err != nil { // the draft of a module is checked against other objects
@@ -94,7 +94,7 @@ func (x sourceHandler) test(ctx context.Context, object id.Object, _ args) (*api
 	if err != nil {
 		return nil, err
 	}
-	report, err := x.Sources.Runner.TestDraft(ctx, p, x.scope())
+	report, err := x.Sources.Runner.TestDraft(ctx, p, x.req.scope())
 	return toTestReport(&report), err
 }
 

@@ -12,7 +12,7 @@ import (
 
 // modules serves GET /api/modules.
 func (x sourceHandler) modules(context.Context, id.Object, args) (*apitypes.ModuleList, error) {
-	all := x.Sources.Modules(x.scope())
+	all := x.Sources.Modules(x.req.scope())
 	return &apitypes.ModuleList{Modules: convertAll(all, toModule), Count: len(all)}, nil
 }
 
@@ -25,12 +25,12 @@ func toModule(m *sources.Module) apitypes.Module {
 
 // allowSourceChange prevents a token that is limited to specific objects from changing a module, because any object may use the module.
 func (x sourceHandler) allowSourceChange(object id.Object) error {
-	if x.scope() == "" || !sources.IsModule(object) {
+	if x.req.scope() == "" || !sources.IsModule(object) {
 		return nil
 	}
 	return errs.New(errs.Forbidden, "out_of_scope",
 		"A change to the module %q can affect any object, but the token %q is limited to the objects %q.",
-		object, x.Token.Name, x.Token.Only)
+		object, x.req.Token.Name, x.req.Token.Only)
 }
 
 // relinked returns the part of a confirmation message that says how many objects were relinked to the new version of a module.

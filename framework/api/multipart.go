@@ -22,10 +22,10 @@ func (x invoker) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The multipart form's Content-Type has no boundary parameter.")
 	}
-	if x.r.ContentLength > x.limits.Files+x.maxBody() {
-		return formTooLarge(x.limits.Files)
+	if x.req.r.ContentLength > x.req.limits.Files+x.req.maxBody() {
+		return formTooLarge(x.req.limits.Files)
 	}
-	body := &formBody{body: x.body(), free: 2 * smallPart, maxFiles: x.limits.Files}
+	body := &formBody{body: x.req.body(), free: 2 * smallPart, maxFiles: x.req.limits.Files}
 	// The final boundary might be missing its line break.
 	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), unexpectedEOF{}), boundary)
 	for {
@@ -111,9 +111,9 @@ func (x invoker) readFormFile(c *model.Call, body *formBody, part *multipart.Par
 	if len(c.Uploads) == maxParts {
 		return errs.New(errs.TooLarge, "", "The form has more than %d files.", maxParts)
 	}
-	ctx, cancel := x.detached()
+	ctx, cancel := x.req.detached()
 	defer cancel()
-	if !x.usesDraft { // a draft may have different handlers
+	if !x.req.usesDraft { // a draft may have different handlers
 		if err := x.Sources.Access.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
 			return x.Sources.Access.CallerError(err, *c)
 		}

@@ -39,7 +39,7 @@ type stateQuery struct {
 // runQuery takes a snapshot of the keys that the request selects and passes it to fn. The object keeps serving calls while fn runs. If fn
 // returns an error from package query, runQuery converts it.
 func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
-	if len(x.r.URL.Query()["where"]) > 1 { // using only the last one would silently select too many rows
+	if len(x.req.r.URL.Query()["where"]) > 1 { // using only the last one would silently select too many rows
 		return errs.New(errs.Invalid, "bad_parameter", `The parameter "where" cannot be repeated. Send a list of conditions instead.`)
 	}
 	within := []string{query.AllFields}
@@ -63,7 +63,7 @@ func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	q.budget = func(int) error { return ctx.Err() }
-	caller, _ := x.actor()
+	caller, _ := x.req.actor()
 	return queryError(x.queries.run(ctx, caller, func() error { return fn(q) }))
 }
 

@@ -170,7 +170,7 @@ func TestPanic(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	serve := func(x objectHandler, _ context.Context, _ id.Object, p args) error {
 		if _, late := p["late"]; late {
-			x.sendJSON(200, jsonObject{"half": "one"})
+			x.req.sendJSON(200, jsonObject{"half": "one"})
 		}
 		panic("secret")
 	}

@@ -82,7 +82,7 @@ func (x dispatcher) receiveMessage() error {
 // listenerCall returns a call to one of a listener's functions, without its body. It parses the request again, because a stream must not
 // keep the call that opened it: the parsed fields can take many times the memory that the transport has charged for them.
 func (x invoker) listenerCall(object id.Object, method string, from *events.Listener) (model.Call, error) {
-	query, err := parseFields(x.r.URL.RawQuery, "query")
+	query, err := parseFields(x.req.r.URL.RawQuery, "query")
 	return model.ListenerCall(x.newCall(object, query), method, from, nil), err
 }
 

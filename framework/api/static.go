@@ -26,17 +26,17 @@ func (x fileHandler) staticFiles(ctx context.Context, object id.Object, _ args) 
 
 // putStatic serves POST /api/objects/{id}/static. The body is a tar archive whose files are streamed to storage.
 func (x fileHandler) putStatic(ctx context.Context, object id.Object, p args) (*apitypes.StaticChanged, error) {
-	if err := x.tarBody(); err != nil {
+	if err := x.req.tarBody(); err != nil {
 		return nil, err
 	}
-	if err := x.refuseConditions("If-Match", "If-None-Match"); err != nil {
+	if err := x.req.refuseConditions("If-Match", "If-None-Match"); err != nil {
 		return nil, err
 	}
 	t, err := x.openFolderTar()
 	if err != nil {
 		return nil, err
 	}
-	f := model.FolderChange{Object: object, RequestID: x.id}
+	f := model.FolderChange{Object: object, RequestID: x.req.id}
 	incarnation, err := x.editor.CheckFolder(ctx, f)
 	if err != nil {
 		return nil, err
@@ -59,7 +59,7 @@ func (x fileHandler) putStatic(ctx context.Context, object id.Object, p args) (*
 // deleteStatic serves POST /api/objects/{id}/static/delete.
 func (x fileHandler) deleteStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
 	var request apitypes.DeleteStaticRequest
-	if err := x.readJSON("deletion", &request); err != nil {
+	if err := x.req.readJSON("deletion", &request); err != nil {
 		return nil, err
 	}
 	for _, name := range request.Names {
@@ -67,7 +67,7 @@ func (x fileHandler) deleteStatic(ctx context.Context, object id.Object, _ args)
 			return nil, err
 		}
 	}
-	deleted, err := x.editor.DeleteStatic(ctx, object, x.id, request.Names)
+	deleted, err := x.editor.DeleteStatic(ctx, object, x.req.id, request.Names)
 	if err != nil {
 		return nil, err
 	}
@@ -77,7 +77,7 @@ func (x fileHandler) deleteStatic(ctx context.Context, object id.Object, _ args)
 // putManifests serves POST /api/objects/{id}/static/manifests.
 func (x deploymentHandler) putManifests(ctx context.Context, object id.Object, _ args) (*apitypes.StaticChanged, error) {
 	var request apitypes.ManifestsRequest
-	if err := x.readJSON("manifests", &request); err != nil {
+	if err := x.req.readJSON("manifests", &request); err != nil {
 		return nil, err
 	}
 	needed, err := x.Deploy.Manifests(ctx, object)
@@ -95,14 +95,14 @@ func (x deploymentHandler) putManifests(ctx context.Context, object id.Object, _
 // rollBackStatic serves POST /api/objects/{id}/static/rollback.
 func (x fileHandler) rollBackStatic(ctx context.Context, object id.Object, _ args) (*apitypes.StaticRolledBack, error) {
 	var request apitypes.RollbackStaticRequest
-	if err := x.readJSON("rollback", &request); err != nil {
+	if err := x.req.readJSON("rollback", &request); err != nil {
 		return nil, err
 	}
 	r, err := x.editor.PlanRestore(ctx, object, request.Before, request.After)
 	if request.DryRun {
-		x.entry.Detail = "dry run"
+		x.req.entry.Detail = "dry run"
 	} else if err == nil {
-		err = x.editor.Restore(ctx, model.FolderChange{Object: object, RequestID: x.id}, r)
+		err = x.editor.Restore(ctx, model.FolderChange{Object: object, RequestID: x.req.id}, r)
 	}
 	if err != nil {
 		return nil, err

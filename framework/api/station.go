@@ -35,7 +35,7 @@ func toPlugin(p *pluginhost.Status) apitypes.Plugin {
 func (x monitorHandler) metrics(ctx context.Context, _ id.Object, _ args) error {
 	text, err := x.Views.Metrics(ctx)
 	if err == nil {
-		x.sendText("text/plain; version=0.0.4; charset=utf-8", text)
+		x.req.sendText("text/plain; version=0.0.4; charset=utf-8", text)
 	}
 	return err
 }
@@ -50,7 +50,7 @@ func (x monitorHandler) ready(ctx context.Context, object id.Object, p args) (*a
 
 // health serves GET /health. It responds with 200 even if checks fail.
 func (x monitorHandler) health(context.Context, id.Object, args) (*apitypes.Health, error) {
-	return x.toHealth(x.checks()), nil
+	return x.req.toHealth(x.checks()), nil
 }
 
 // healthStatus serves GET /health/status, which is for uptime monitors. It responds with 503 if there is a critical problem.
@@ -70,8 +70,8 @@ func (x *exchange) toHealth(h health.Health) *apitypes.Health {
 
 // summary serves GET /health/summary, which covers the whole cluster.
 func (x monitorHandler) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
-	summary := toSummary(x.Views.Summary(ctx, x.scope()))
-	if x.scope() == "" {
+	summary := toSummary(x.Views.Summary(ctx, x.req.scope()))
+	if x.req.scope() == "" {
 		if last := x.BackupSchedule.Status(ctx).Last; last != nil {
 			summary.LastBackup = apitypes.Time(last.Time)
 		}
@@ -105,7 +105,7 @@ func toProblem(p *health.Reason) apitypes.Problem {
 // which may quote logs and paths.
 func (x monitorHandler) checks() health.Health {
 	h := x.Views.Health()
-	if x.allow(read, "") != nil {
+	if x.req.allow(read, "") != nil {
 		hideProblems(h)
 	}
 	return h

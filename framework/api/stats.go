@@ -15,13 +15,13 @@ const statsPage = 100
 
 // stats serves GET /api/stats.
 func (x monitorHandler) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
-	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors), Only: x.scope()}
+	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors), Only: x.req.scope()}
 	q.Limit, q.Since = p.number("limit", statsPage), parseTime(p["since"])
 	if object, ok := p["object"]; ok {
 		var err error
 		q.Object, err = id.ParseObject(object)
 		if err == nil {
-			err = x.allow(read, q.Object)
+			err = x.req.allow(read, q.Object)
 		}
 		if err != nil {
 			return nil, err
@@ -35,7 +35,8 @@ func (x monitorHandler) stats(ctx context.Context, _ id.Object, p args) (*apityp
 	if !p.is("sizes") {
 		return response, nil
 	}
-	usage, disk, err := x.diskUsage(ctx, x.Store, x.Views, convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object }))
+	names := convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object })
+	usage, disk, err := x.req.diskUsage(ctx, x.Store, x.Views, names)
 	for i := range usage {
 		response.Objects[i].Size = &usage[i]
 	}

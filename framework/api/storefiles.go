@@ -120,10 +120,10 @@ func (x fileHandler) removeFile(ctx context.Context, d model.FileChange) error {
 
 // stageFile stores an upload for a later commit. The object does not have to exist yet. Errors include errs.TooLarge.
 func (x fileTransfer) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
-	u, err := x.files.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), x.limits.File))
+	u, err := x.files.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), x.req.limits.File))
 	if _, large := errors.AsType[*http.MaxBytesError](err); large {
 		err = errs.New(errs.TooLarge, "file_too_large",
-			"The file exceeds the size limit of %s. Send a smaller file, or raise limits.file_size.", textutil.Size(x.limits.File))
+			"The file exceeds the size limit of %s. Send a smaller file, or raise limits.file_size.", textutil.Size(x.req.limits.File))
 	}
 	return u, err
 }
@@ -153,7 +153,7 @@ func (x fileHandler) storeFolder(ctx context.Context, f model.FolderChange, next
 
 // stageFolder stages a folder's files. On error, it also returns the files staged so far, which the caller must discard.
 func (x fileHandler) stageFolder(ctx context.Context, f model.FolderChange, next nextFile) (files []storage.FileChange, err error) {
-	limits, size, names := x.limits, int64(0), map[string]bool{}
+	limits, size, names := x.req.limits, int64(0), map[string]bool{}
 	for {
 		name, r, err := next()
 		if err == io.EOF { //nolint:errorlint // only an unwrapped io.EOF marks the end

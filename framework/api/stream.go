@@ -18,7 +18,7 @@ const streamPause = time.Second
 // stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
 // waits for the next events and returns a function that sends them.
 func (x monitorHandler) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
-	release, err := x.acquireSlot(streamSlots, streamsPerToken)
+	release, err := x.req.acquireSlot(streamSlots, streamsPerToken)
 	if err != nil {
 		return err
 	}
@@ -27,16 +27,16 @@ func (x monitorHandler) stream(ctx context.Context, read func(context.Context) (
 	if err != nil {
 		return err
 	}
-	x.startEventStream()
-	if x.r.Method == http.MethodHead {
+	x.req.startEventStream()
+	if x.req.r.Method == http.MethodHead {
 		return nil
 	}
-	x.event("retry: %d\n", streamPause.Milliseconds())
-	for out := http.NewResponseController(x.w); ; send, err = read(ctx) {
+	x.req.event("retry: %d\n", streamPause.Milliseconds())
+	for out := http.NewResponseController(x.req.w); ; send, err = read(ctx) {
 		if err == nil {
 			err = send()
 		}
-		stops := x.stopped.Err() != nil
+		stops := x.req.stopped.Err() != nil
 		if stops {
 			err = errs.New(errs.Unavailable, "stopping", "The station is stopping. Reconnect with the ID of the last event you received.")
 		}
@@ -48,11 +48,11 @@ func (x monitorHandler) stream(ctx context.Context, read func(context.Context) (
 			return nil
 		case err == nil:
 		case !stops && retryable.Read(err):
-			x.event(": waiting: %s\n\n", e.CodeOf())
+			x.req.event(": waiting: %s\n\n", e.CodeOf())
 		default:
-			x.logFailure(e, e.HTTPStatus())
+			x.req.logFailure(e, e.HTTPStatus())
 			why, _ := encodeJSON(apitypes.Error{Status: "error", Message: e.Text(), Code: e.CodeOf()}) // encoding strings cannot fail
-			x.event("event: end\ndata: %s\n", why)
+			x.req.event("event: end\ndata: %s\n", why)
 			_ = out.Flush() // the client may have disconnected
 			return nil
 		}

@@ -31,7 +31,7 @@ func describesBody(f model.Field) bool {
 
 // rerun implements readset.InvokeFunc.
 func (x invoker) rerun(ctx context.Context, c model.Call) (_ model.Result, err error) {
-	if x.Guard.Absent != "" && !x.stillUnguarded(ctx, x.sites) {
+	if x.req.Guard.Absent != "" && !x.req.stillUnguarded(ctx, x.req.sites) {
 		return model.Result{}, context.Canceled
 	}
 	c.Header = x.headers()
