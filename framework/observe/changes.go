@@ -66,9 +66,9 @@ const (
 	maxChangeBytes = 256 << 10
 )
 
-// logOverlap is how far before the cursor's time a client might have missed log entries. An entry is timestamped when it is written,
+// LogOverlap is how far before the cursor's time a client might have missed log entries. An entry is timestamped when it is written,
 // but is published only after its call has finished and, in a cluster, the commit has been replicated.
-const logOverlap = time.Minute
+const LogOverlap = time.Minute
 
 // cursor is a client's position in the change feed.
 type cursor struct {
@@ -150,7 +150,7 @@ func (v *Views) resetCursor(at cursor, last uint64) Changes {
 	now := cursor{station: v.Station, started: v.started.UnixMicro(), change: last, time: time.Now().Unix()}
 	c := Changes{Missed: true, Since: time.Now(), Next: now.String()}
 	if at.time > 0 {
-		c.Since = time.Unix(at.time, 0).Add(-logOverlap)
+		c.Since = time.Unix(at.time, 0).Add(-LogOverlap)
 	}
 	return c
 }

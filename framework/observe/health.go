@@ -22,8 +22,10 @@ import (
 const (
 	// longWait is how long a call can wait for its object before the delay is reported as a problem.
 	longWait = time.Second
-	// Failures are critical if at least one in every criticalShare calls fails, or if at least criticalErrors calls fail.
-	criticalShare, criticalErrors = 10, 10
+	// Failures are critical if at least one in every criticalShare calls fails.
+	criticalShare = 10
+	// CriticalErrors is the number of failed calls that is critical regardless of their share.
+	CriticalErrors = 10
 )
 
 // Health returns the readiness checks of this station. It does no I/O.
@@ -176,7 +178,7 @@ func (v *Views) callReasons() (all []health.Reason) {
 	now := time.Now()
 	for object, f := range v.Monitor.Failures(now) {
 		if f.Calls.Count > 0 {
-			all = append(all, v.errorReason(now, object, f.Version, &f.Calls))
+			all = append(all, v.ErrorReason(now, object, f.Version, &f.Calls))
 		}
 		if m := &f.Emails; m.Count > 0 {
 			r := health.EmailReason(object, m.Count, m.First, m.Last, now, f.EmailReason)
@@ -201,8 +203,8 @@ func (v *Views) callReasons() (all []health.Reason) {
 	return all
 }
 
-// errorReason reports how often the newest version of an object failed: in the last few minutes, or else in the last day.
-func (v *Views) errorReason(now time.Time, object id.Object, version uint64, e *stats.Streak) health.Reason {
+// ErrorReason reports how often the newest version of an object failed: in the last few minutes, or else in the last day.
+func (v *Views) ErrorReason(now time.Time, object id.Object, version uint64, e *stats.Streak) health.Reason {
 	if now.Sub(e.Last) >= stats.FailingTime {
 		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
 	}
@@ -211,7 +213,7 @@ func (v *Views) errorReason(now time.Time, object id.Object, version uint64, e *
 	n := v.Monitor.Stats.OfVersion(stats.NewWindow(now.Add(-stats.FailingTime), now), object, version)
 	if n.Errors > 0 { // zero if too many objects were called for per-object stats to be kept
 		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
-		if n.Errors < criticalErrors && n.Errors*criticalShare < n.Calls {
+		if n.Errors < CriticalErrors && n.Errors*criticalShare < n.Calls {
 			r.Grade = health.Warning
 		}
 	}

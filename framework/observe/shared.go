@@ -52,7 +52,7 @@ func (v *Views) pollStations(ctx context.Context, q ChangesQuery, at map[id.Stat
 	})
 	all.Since, all.Objects = time.Now(), parts[v.Station].Objects // every station follows the sources
 	for station, c := range at {
-		if since := time.Unix(c.time, 0).Add(-logOverlap); since.Before(all.Since) {
+		if since := time.Unix(c.time, 0).Add(-LogOverlap); since.Before(all.Since) {
 			all.Since = since
 		}
 		if !slices.Contains(stations, station) {

@@ -28,8 +28,8 @@ const (
 	retryPause = 100 * time.Millisecond // delay before another attempt to finish a deployment
 )
 
-// finishTime is how long a request waits for a recorded deployment to finish. Tests shorten it.
-var finishTime = 5 * time.Second
+// FinishTime is how long a request waits for a recorded deployment to finish. Tests shorten it.
+var FinishTime = 5 * time.Second
 
 // Options holds the dependencies of a Manager.
 type Options struct {
@@ -117,11 +117,11 @@ func (m *Manager) Deploy(ctx context.Context, r Request) (*Deployment, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.apply(ctx, p)
+	return m.Apply(ctx, p)
 }
 
-// apply puts a checked plan into service, unless the station has changed since the plan was made.
-func (m *Manager) apply(ctx context.Context, p *Plan) (*Deployment, error) {
+// Apply puts a checked plan into service, unless the station has changed since the plan was made.
+func (m *Manager) Apply(ctx context.Context, p *Plan) (*Deployment, error) {
 	if err := p.obstacle(); err != nil {
 		return nil, err
 	}
@@ -206,7 +206,7 @@ func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, r
 	return nil
 }
 
-// finish applies the journal, deletes it, and unfreezes the sources. It retries for up to finishTime. The caller holds m.applying.
+// finish applies the journal, deletes it, and unfreezes the sources. It retries for up to FinishTime. The caller holds m.applying.
 func (m *Manager) finish(ctx context.Context) error {
 	for began := time.Now(); ; {
 		err := m.Local.Update(ctx, func(all records) (records, error) {
@@ -225,7 +225,7 @@ func (m *Manager) finish(ctx context.Context) error {
 			m.Sources.Thaw()
 			return nil
 		}
-		if time.Since(began) > finishTime || !timeutil.Sleep(ctx, retryPause) {
+		if time.Since(began) > FinishTime || !timeutil.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
@@ -249,14 +249,14 @@ func (m *Manager) applyInCluster(ctx context.Context, p *Plan, d *Deployment, re
 	return nil
 }
 
-// catchUp waits up to finishTime for this station to bring the given objects up to date with the registry. It returns an object that is
+// catchUp waits up to FinishTime for this station to bring the given objects up to date with the registry. It returns an object that is
 // still out of date, or an empty ID if there is none.
 func (m *Manager) catchUp(ctx context.Context, objects []id.Object) id.Object {
 	for began := time.Now(); len(objects) > 0; {
 		switch {
 		case !m.Sources.Behind(objects[0]):
 			objects, began = objects[1:], time.Now()
-		case time.Since(began) > finishTime || !timeutil.Sleep(ctx, pollPause):
+		case time.Since(began) > FinishTime || !timeutil.Sleep(ctx, pollPause):
 			return objects[0]
 		}
 	}
@@ -310,7 +310,7 @@ func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	if h, err := m.history(); err == nil && len(h.Deployments) > 0 {
 		last := &h.Deployments[0]
 		reason.Since = last.Time
-		if object := m.behind(last); object != "" && time.Since(last.Time) > finishTime {
+		if object := m.behind(last); object != "" && time.Since(last.Time) > FinishTime {
 			problem = unfinished(errs.Unavailable, last.Number, notApplied(object))
 		}
 	}

@@ -1,4 +1,7 @@
-package observe_test
+// These tests have their own folder because they import package server. Next to the internal tests, they would make "go test" compile
+// every package between the two again.
+
+package integration_test
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package observe_test
+package integration_test
 
 import (
 	"context"
@@ -39,7 +39,7 @@ function send() error("no such address") end`,
 		t.Errorf("the reason is %+v", r)
 	}
 	night := b.Monitor.Failures(time.Now())["shop"].Calls
-	r := observe.ErrorReason(b.Views, night.Last.Add(stats.FailingTime), "shop", 1, &night)
+	r := b.Views.ErrorReason(night.Last.Add(stats.FailingTime), "shop", 1, &night)
 	if r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job for shop failed ") {
 		t.Errorf("reason after the failures stopped = %+v", r)
 	}

@@ -1,4 +1,7 @@
-package deploy_test
+// These tests have their own folder because they import package server. Next to the internal tests, they would make "go test" compile
+// every package between the two again.
+
+package integration_test
 
 import (
 	"context"
@@ -26,6 +29,8 @@ import (
 )
 
 type files = map[string]string
+
+func init() { deploy.FinishTime = 200 * time.Millisecond }
 
 // station is a standalone station with in-memory storage.
 type station struct {

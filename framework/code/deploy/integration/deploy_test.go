@@ -1,4 +1,4 @@
-package deploy_test
+package integration_test
 
 import (
 	"fmt"

@@ -1,4 +1,6 @@
-package history_test
+// This test has its own folder because it imports the kernel. Next to the internal tests, it would make "go test" compile the kernel again.
+
+package integration_test
 
 import (
 	"bytes"

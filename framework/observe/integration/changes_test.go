@@ -1,7 +1,8 @@
-package observe_test
+package integration_test
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -168,10 +169,11 @@ func TestChangesAfterRestart(t *testing.T) {
 	missed("after a restart")
 	b.Monitor.Changes.Forget()
 	missed("after Forget")
-	earlier, err := observe.Backdate(w.Cursor, 3600)
+	dot := strings.LastIndexByte(w.Cursor, '.') // the last field is the time
+	issued, err := strconv.ParseInt(w.Cursor[dot+1:], 10, 64)
 	b.must(err)
 	left = left.Add(-time.Hour)
-	w.Cursor = earlier
+	w.Cursor = fmt.Sprint(w.Cursor[:dot+1], issued-3600)
 	b.restart()
 	missed("after an hour")
 }

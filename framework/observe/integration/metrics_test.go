@@ -1,4 +1,4 @@
-package observe_test
+package integration_test
 
 import (
 	"bytes"

@@ -1,3 +1,0 @@
-package compile
-
-var HintByName = hintByName
