@@ -86,7 +86,7 @@ func (m *Manager) Start(ctx context.Context) (stop func()) {
 func (m *Manager) recoverLoop(ctx context.Context) {
 	for pause := retryPause; ctx.Err() == nil; {
 		m.staging.Lock()
-		err := m.settle(ctx)
+		err := m.recoverRestore(ctx)
 		m.staging.Unlock()
 		if err != nil {
 			if pause == retryPause && ctx.Err() == nil {
@@ -99,15 +99,15 @@ func (m *Manager) recoverLoop(ctx context.Context) {
 		pause = retryPause
 		select {
 		case <-ctx.Done():
-		case <-m.unsettled:
+		case <-m.toRecover:
 		}
 	}
 }
 
-// settle cleans up after an interrupted restore. If the restore deleted an object without importing its replacement, settle imports the
-// replacement. It then discards the stage. It never deletes an existing object, which may have changed since the interruption. The
-// caller holds m.staging.
-func (m *Manager) settle(ctx context.Context) error {
+// recoverRestore cleans up after an interrupted restore. If the restore deleted an object without importing its replacement, recoverRestore
+// imports the replacement. It then discards the stage. It never deletes an existing object, which may have changed since the interruption.
+// The caller holds m.staging.
+func (m *Manager) recoverRestore(ctx context.Context) error {
 	if !m.hasStaging() {
 		return nil
 	}

@@ -131,7 +131,7 @@ type balancer struct {
 	why         reason
 	since       time.Time            // when the why field last changed
 	before      map[id.Object]uint64 // each object's call count when the why field last changed
-	shedObjects []id.Object          // the last batch of objects that was shed; see settled
+	shedObjects []id.Object          // the last batch of objects that was shed; see shedDone
 	shedAt      time.Time
 }
 
@@ -282,7 +282,7 @@ func (k *balancer) shed(ctx context.Context) error {
 		k.why, k.since, k.before = why, time.Now(), s.Calls()
 		return nil
 	}
-	if why == "" || why != isDrained && time.Since(k.since) < cmp.Or(k.opts.rebalanceDelay, rebalanceDelay) || !k.settled() {
+	if why == "" || why != isDrained && time.Since(k.since) < cmp.Or(k.opts.rebalanceDelay, rebalanceDelay) || !k.shedDone() {
 		return nil
 	}
 	own := k.report(ctx)
@@ -335,8 +335,8 @@ func (k *balancer) uses(calls map[id.Object]uint64) []use {
 	return uses
 }
 
-// settled reports whether the last batch of shed objects is open on the new homes, or has timed out. This keeps a
+// shedDone reports whether the last batch of shed objects is open on the new homes, or has timed out. This keeps a
 // station from shedding objects faster than its peers can open them.
-func (k *balancer) settled() bool {
+func (k *balancer) shedDone() bool {
 	return k.allOpen(k.shedObjects) || time.Since(k.shedAt) > moveTimeout
 }

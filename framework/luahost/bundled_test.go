@@ -11,7 +11,7 @@ import (
 // TestBundledModules checks that every bundled module loads without warnings, and that versions do not pin it.
 func TestBundledModules(t *testing.T) {
 	for name := range bundled() {
-		p, err := Compile(Naming(name))
+		p, err := Compile(ScriptRequiring(name))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ func TestLibrariesKeepSharedKeys(t *testing.T) {
 				defer func() { _ = recover() }() // the fake object does not support every library
 				_, _ = vm.Call(t.Context(), newFake(), request("GET"))
 			}()
-			other := luavalue.Inside(engine.Array(vm.Globals.RawGetString("kept").(*lua.LTable))[0].(*lua.LTable))
+			other := luavalue.Internals(engine.Array(vm.Globals.RawGetString("kept").(*lua.LTable))[0].(*lua.LTable))
 			if other.Shape() == nil || len(other.K2i) != 1 {
 				t.Errorf("%s(%s) changed the keys of another table to %v", function, arguments, other.K2i)
 			}
@@ -81,7 +81,7 @@ func TestShapesAreBounded(t *testing.T) {
 		}
 	}
 	record := vm.Globals.RawGetString("kept").(*lua.LTable).RawGetInt(1).(*lua.LTable)
-	if luavalue.Inside(record).Shape() == nil || vm.Size() > fresh+8<<10 {
-		t.Errorf("the VM grew from %d to %d bytes, and the record's shape is %v", fresh, vm.Size(), luavalue.Inside(record).Shape())
+	if luavalue.Internals(record).Shape() == nil || vm.Size() > fresh+8<<10 {
+		t.Errorf("the VM grew from %d to %d bytes, and the record's shape is %v", fresh, vm.Size(), luavalue.Internals(record).Shape())
 	}
 }

@@ -193,9 +193,9 @@ func TestPlace(t *testing.T) {
 		"script.lua:3: lib/b: x": {"", 3, "lib/b: x"},
 	} {
 		var got place
-		got.file, got.line, got.rest = Place(text)
+		got.file, got.line, got.rest = SplitPosition(text)
 		if got != want {
-			t.Errorf("Place(%q) = %+v, want %+v", text, got, want)
+			t.Errorf("SplitPosition(%q) = %+v, want %+v", text, got, want)
 		}
 	}
 }

@@ -228,7 +228,7 @@ func (s *Store) place(t objectRow) *object {
 // rebuildFromFiles reconstructs lost rows by scanning the object folders. A normal startup never performs this scan.
 // The head version is derived from the object's stored versions. The other fields cannot be recovered from the files:
 // the incarnation defaults to 1, the sequence number continues from the journal or a surviving row, and the due time is
-// set to lostDue.
+// set to storage.DueNow, which makes the kernel inspect the object and resume its jobs.
 func (s *Store) rebuildFromFiles() error {
 	for k := range allKinds {
 		names, err := s.fs.ReadDir(k.folder())
@@ -248,7 +248,7 @@ func (s *Store) rebuildFromFiles() error {
 			o := s.object(name)
 			if !o.tip.exists() { // the folders of a removed object were gone before its row was written
 				s.log.Warn("row is missing from objects.tsv; rebuilding it from the object's files", "object", n)
-				info := storage.ObjectInfo{Object: name, Incarnation: 1, Due: lostDue}
+				info := storage.ObjectInfo{Object: name, Incarnation: 1, Due: storage.DueNow}
 				o = s.place(objectRow{tip: tip{ObjectInfo: info, high: o.tip.high, removals: o.tip.removals}})
 			}
 			if err := s.rebuildHead(o); isFileError(err) {
@@ -260,9 +260,6 @@ func (s *Store) rebuildFromFiles() error {
 	}
 	return nil
 }
-
-// lostDue is a due time far in the past. It makes the kernel inspect the object and resume its jobs.
-const lostDue = storage.Held + 1
 
 func (s *Store) rebuildHead(o *object) error {
 	// The journal has not been replayed yet, so the read below would report an interrupted write as a loss.

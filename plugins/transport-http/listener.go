@@ -64,7 +64,7 @@ type limited struct {
 // connection limit. After stopAccepting, Accept returns only the connections already queued, and then net.ErrClosed.
 func (l *limited) Accept() (net.Conn, error) {
 	for {
-		if l.ending.Load() && !l.hurry() {
+		if l.ending.Load() && !l.limitAcceptWait() {
 			return nil, net.ErrClosed
 		}
 		c, err := l.Listener.Accept()
@@ -187,20 +187,20 @@ func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 func (l *limited) stopAccepting() {
 	l.mu.Lock()
 	l.last = time.Now().Add(silentTime)
-	l.ending.Store(true) // before hasten, so that SetReadDeadline caps any later deadline
+	l.ending.Store(true) // before capReadDeadline, so that SetReadDeadline caps any later deadline
 	for c := range l.conns {
-		c.hasten()
+		c.capReadDeadline()
 	}
 	l.mu.Unlock()
-	if !l.hurry() {
+	if !l.limitAcceptWait() {
 		_ = l.Close() // nothing can be done about a listener that does not close
 	}
 	time.AfterFunc(silentTime, l.release) // unblocks an Accept that is waiting for a slot
 }
 
-// hurry makes the next Accept time out if no connection is queued. It returns false if the time for accepting queued
+// limitAcceptWait makes the next Accept time out if no connection is queued. It returns false if the time for accepting queued
 // connections is over, or if the deadline cannot be set.
-func (l *limited) hurry() bool {
+func (l *limited) limitAcceptWait() bool {
 	timed, ok := l.Listener.(interface{ SetDeadline(time.Time) error })
 	l.mu.Lock()
 	last := l.last

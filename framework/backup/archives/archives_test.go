@@ -51,7 +51,7 @@ func greeter(t *testing.T) *fixture {
 // been changed or removed.
 func TestExportHasTheModulesInUse(t *testing.T) {
 	b := newWorkspace(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1 function GET() return tostring(n) end`)
-	b.Settle()
+	b.AwaitScan()
 	b.Save("lib/m.lua", `return {}`)
 	b.Until("the module has changed", func() bool { return len(b.Versions("lib_m")) == 2 })
 	other := newWorkspace(t)

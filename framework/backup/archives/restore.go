@@ -118,7 +118,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	s, missing := m.code.Find(e.object)
 	earlier, err := m.code.Instances.Retirement(ctx, e.object)
 	if !earlier.Until.IsZero() { // otherwise the cleanup after a tenant's deletion could delete the instances that are restored next
-		_, err = m.code.Instances.SettleMarks(ctx, e.object)
+		_, err = m.code.Instances.ProcessMarks(ctx, e.object)
 	}
 	if err != nil && !errs.Is(err, errs.Corrupt) { // damaged data must not block its own repair
 		return done, err

@@ -137,7 +137,7 @@ func TestExportImport(t *testing.T) {
 // survives.
 func TestImportOfADeletedObject(t *testing.T) {
 	b := newWorkspace(t, "sub/a.lua", counting)
-	b.Settle()
+	b.AwaitScan()
 	b.Must(b.Put("sub_a", counting+"\n-- two"))
 	post(b, "sub_a")
 	whole := b.Export("sub_a")
@@ -187,7 +187,7 @@ func TestImportOfADeletedObject(t *testing.T) {
 // TestImportOverExistingID checks that an import with an ID that is already in use is rejected before the archive is read.
 func TestImportOverExistingID(t *testing.T) {
 	b := newWorkspace(t, "a.lua", counting, "removed.lua", counting, "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	whole := b.Export("a")
 	b.Must(os.Remove(b.Path("removed.lua")))
 	b.Expect("removed", "not_found")
@@ -404,7 +404,7 @@ func TestImportAtTheLimits(t *testing.T) {
 // TestKilledAfterTheImport checks that an import that reached storage before a crash is in service after the restart, with a script file.
 func TestKilledAfterTheImport(t *testing.T) {
 	b := newWorkspace(t, "a.lua", counting)
-	b.Settle()
+	b.AwaitScan()
 	post(b, "a")
 	whole := b.Export("a")
 	how := b.PrepareRestore("b", whole)

@@ -153,8 +153,8 @@ func (s *Shards) Exit(object id.Object) { s.gates[storage.ShardOf(object)].exit(
 // Owns reports whether this station is an object's home.
 func (s *Shards) Owns(object id.Object) bool { return s.gates[storage.ShardOf(object)].isOpen() }
 
-// Settled reports whether this station is an object's home under a valid lease, and is not handing the object over.
-func (s *Shards) Settled(object id.Object) bool {
+// IsStableHome reports whether this station is an object's home under a valid lease, and is not handing the object over.
+func (s *Shards) IsStableHome(object id.Object) bool {
 	return s.Owns(object) && !s.gates[storage.ShardOf(object)].isPaused() && s.term.Valid()
 }
 

@@ -60,7 +60,7 @@ func (p *Plan) addProblem(check Check, s *sources.Step, name, message string, li
 	if len(p.Problems) == maxProblems {
 		return
 	}
-	file, placed, message := luahost.Place(message)
+	file, placed, message := luahost.SplitPosition(message)
 	p.Problems = append(p.Problems, Problem{
 		Check:   check,
 		Object:  s.Object,

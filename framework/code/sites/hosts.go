@@ -35,13 +35,13 @@ type Hosts struct {
 	log    *slog.Logger
 	domain string // the station's own host name
 
-	mu         sync.RWMutex
-	names      map[string][]id.Object // objects that declare each name; visitors reach the first
-	all        map[id.Object]*site    // objects in service that might have host names
-	unresolved map[id.Object]bool     // objects in the all map that are not resolved yet
-	settled    chan struct{}          // closed when unresolved becomes empty; nil if nothing is unresolved
-	wake       chan struct{}          // wakes Run when unresolved grows
-	known      atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
+	mu          sync.RWMutex
+	names       map[string][]id.Object // objects that declare each name; visitors reach the first
+	all         map[id.Object]*site    // objects in service that might have host names
+	unresolved  map[id.Object]bool     // objects in the all map that are not resolved yet
+	allResolved chan struct{}          // closed when unresolved becomes empty; nil if nothing is unresolved
+	wake        chan struct{}          // wakes Run when unresolved grows
+	known       atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
 }
 
 type site struct {
@@ -65,8 +65,8 @@ func NewHosts(access *Access, store model.VersionLister, domain string) *Hosts {
 	}
 }
 
-// settleTime is how long a lookup waits for scripts to be resolved.
-const settleTime = 5 * time.Second
+// resolveWait is how long a lookup waits for scripts to be resolved.
+const resolveWait = 5 * time.Second
 
 // Site returns the object that serves a host name or IP address, or an empty ID if there is none. name must be
 // lowercase and have no port. Site returns errs.Unavailable if scripts are still loading.
@@ -74,7 +74,7 @@ func (h *Hosts) Site(ctx context.Context, name string) (id.Object, error) {
 	if object := h.match(name); h.known.Load() && h.isResolved(object.Script()) {
 		return object, nil
 	}
-	if err := h.Settle(ctx); err != nil {
+	if err := h.AwaitResolved(ctx); err != nil {
 		return "", err
 	}
 	h.known.Store(true)
@@ -113,7 +113,7 @@ func (h *Hosts) CheckTenant(ctx context.Context, tenant id.Object, wildcards []s
 // HostNames returns the host names and IP addresses of all sites, in sorted order. It returns errs.Unavailable if scripts are
 // still loading.
 func (h *Hosts) HostNames(ctx context.Context) ([]string, error) {
-	if err := h.Settle(ctx); err != nil {
+	if err := h.AwaitResolved(ctx); err != nil {
 		return nil, err
 	}
 	h.mu.RLock()
@@ -124,7 +124,7 @@ func (h *Hosts) HostNames(ctx context.Context) ([]string, error) {
 // NamesOf returns the host names that a script serves, in the script's order. It fails like Site.
 func (h *Hosts) NamesOf(ctx context.Context, script id.Object) (names []string, err error) {
 	if h.MayHaveHosts(script) && !h.isResolved(script) {
-		if err := h.Settle(ctx); err != nil {
+		if err := h.AwaitResolved(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -159,18 +159,18 @@ func (h *Hosts) Owner(name string) id.Object {
 	return ""
 }
 
-// Settle waits until all scripts in service are resolved. It returns errs.Unavailable on timeout.
-func (h *Hosts) Settle(ctx context.Context) error {
+// AwaitResolved waits until all scripts in service are resolved. It returns errs.Unavailable on timeout.
+func (h *Hosts) AwaitResolved(ctx context.Context) error {
 	h.mu.RLock()
-	settled := h.settled
+	allResolved := h.allResolved
 	h.mu.RUnlock()
-	if settled == nil {
+	if allResolved == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
+	ctx, cancel := context.WithTimeout(ctx, resolveWait)
 	defer cancel()
 	select {
-	case <-settled:
+	case <-allResolved:
 		return nil
 	case <-ctx.Done():
 		return &errs.Error{
@@ -190,8 +190,8 @@ func (h *Hosts) Put(object id.Object, script Script) {
 	}
 	h.all[object].script = script
 	h.unresolved[object] = true
-	if h.settled == nil {
-		h.settled = make(chan struct{})
+	if h.allResolved == nil {
+		h.allResolved = make(chan struct{})
 	}
 	select {
 	case h.wake <- struct{}{}:
@@ -213,9 +213,9 @@ func (h *Hosts) Drop(object id.Object) {
 // markResolved marks an object as resolved, so that lookups stop waiting for it. The caller holds h.mu.
 func (h *Hosts) markResolved(object id.Object) {
 	delete(h.unresolved, object)
-	if len(h.unresolved) == 0 && h.settled != nil {
-		close(h.settled)
-		h.settled = nil
+	if len(h.unresolved) == 0 && h.allResolved != nil {
+		close(h.allResolved)
+		h.allResolved = nil
 	}
 }
 

@@ -22,7 +22,7 @@ func declaring(access, text string) string {
 // the line number and the valid values.
 func TestInvalidAccess(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "new.lua", declaring(`"Public"`, "new"))
-	b.Settle()
+	b.AwaitScan()
 	wrong := declaring(`"Public"`, "two")
 	for _, object := range []id.Object{"a", "other"} {
 		e := errs.From(b.Put(object, wrong))
@@ -31,7 +31,7 @@ func TestInvalidAccess(t *testing.T) {
 		}
 	}
 	b.Save("a.lua", wrong)
-	b.Settle()
+	b.AwaitScan()
 	if got := b.Errors.Of("a"); got.Kind != sources.Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
 		t.Errorf("source error = %+v, want refused at a.lua:2 with version 1 serving", got)
 	}

@@ -330,7 +330,7 @@ func (c *planner) link(ctx context.Context, s *Step) error {
 	}
 	switch {
 	case at.module != "":
-		s.program = c.o.linked(at.path, luahost.Naming(at.module), c.next.newest)
+		s.program = c.o.linked(at.path, luahost.ScriptRequiring(at.module), c.next.newest)
 		return nil
 	case s.holds != nil:
 		held, _, err := c.o.modulesOf(ctx, s.Text, s.holds)

@@ -98,7 +98,7 @@ func (r *Runner) withTests(s Served, all luahost.Modules) Served {
 	if _, has := all[name+"_test"]; has {
 		name += "_test"
 	}
-	s.Script = r.m.linked(s.Path, luahost.Naming(name), all)
+	s.Script = r.m.linked(s.Path, luahost.ScriptRequiring(name), all)
 	return s
 }
 

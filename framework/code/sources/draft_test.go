@@ -33,7 +33,7 @@ func TestDraft(t *testing.T) {
 		"site.lua", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
 	b.Expect("a_shop", "one page")
 	b.AwaitSite("shop.example.com", "site")
-	b.Settle()
+	b.AwaitScan()
 	before := b.Logged()
 	taken := "object = { host = 'shop.example.com', access = 'public' }"
 	for _, x := range []struct {
@@ -70,7 +70,7 @@ func TestDraft(t *testing.T) {
 		}
 	}
 	b.Save("lib/unused.css", "not embedded")
-	b.Settle()
+	b.AwaitScan()
 	if d := cmp.Diff(before, b.Logged()); d != "" {
 		t.Errorf("drafts changed what is in service (-before +after):\n%s", d)
 	}

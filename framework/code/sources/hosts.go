@@ -20,7 +20,7 @@ func (o *Manager) claimHosts(ctx context.Context, steps []*Step) (release func()
 	if o.started.IsZero() {
 		o.Sites.ResolvePending(ctx)
 	} else {
-		err = o.Sites.Settle(ctx)
+		err = o.Sites.AwaitResolved(ctx)
 	}
 	for _, step := range steps {
 		if err == nil && hasHosts(step) && !step.noHosts {

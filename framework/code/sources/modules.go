@@ -30,7 +30,7 @@ func IsModule(object id.Object) bool { return strings.HasPrefix(string(object), 
 // requiring returns a stub script that requires text as a module. The stub loads only if the module is valid. A third-party module
 // only has to compile, because libraries include files that cannot run on a station.
 func (o *Manager) requiring(at location, text []byte) *Script {
-	p := o.script(at.path, luahost.Naming(at.module))
+	p := o.script(at.path, luahost.ScriptRequiring(at.module))
 	p.modules = maps.Clone(p.modules)
 	p.modules[at.module] = luahost.CompileModule(at.module, text)
 	if p.modules[at.module].Err == nil && p.quiet.Has(at.path) {

@@ -14,7 +14,7 @@ import (
 // TestPublish checks that a rejected save does not change the versions, the file or the running script.
 func TestPublish(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	publish := func(p sources.Publication) (sources.Published, error) { return b.Publish(t.Context(), p) }
 	unknown := storage.Hash(nil)
 	long := strings.Repeat("x", sources.MaxMessage+1)

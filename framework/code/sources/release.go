@@ -148,7 +148,7 @@ func (o *Manager) applyRelease(ctx context.Context, r *Release) error {
 		}
 	}
 	if !o.started.IsZero() {
-		_ = o.Sites.Settle(ctx) // only avoids a false alarm about a moving host name
+		_ = o.Sites.AwaitResolved(ctx) // only avoids a false alarm about a moving host name
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ func TestSiteNames(t *testing.T) {
 	b.Must(err)
 	b.WantSite("shop.example.com", "shop")
 	b.WantSite("www.example.com", "")
-	b.Settle()
+	b.AwaitScan()
 	b.Save("shop.lua", withHost("'www.example.com'", "broken")+" end")
 	b.Until("the file is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
 	b.WantSite("shop.example.com", "shop")
@@ -114,7 +114,7 @@ func TestDuplicateName(t *testing.T) {
 	const text = `object.access = "public" object.host = env.get("HOST") function GET() end`
 	b := newWorkspace(t, "z_older.lua", text)
 	b.Must(b.Put("a_younger", text))
-	b.Settle()
+	b.AwaitScan()
 	b.Crash()
 	b.Env = map[string]string{"HOST": "shop.example.com"}
 	for range 2 {

@@ -51,7 +51,7 @@ const (
 // Refusal returns the source error for a script or module that was refused. If force would help, the message ends with command.
 func Refusal(path, hash string, why error, command string) SourceError {
 	e := errs.From(why)
-	file, line, message := luahost.Place(e.Text())
+	file, line, message := luahost.SplitPosition(e.Text())
 	t := SourceError{Kind: Refused, Hash: hash, File: cmp.Or(file, path), Line: cmp.Or(line, e.Line), Message: message}
 	if errors.Is(why, ErrNeedsForce) {
 		t.Message, t.Forcible = message+": "+command, true

@@ -40,7 +40,7 @@ func summary(b *fixture, object id.Object) sources.Metadata {
 func TestStartWithDamagedObjects(t *testing.T) {
 	b := newWorkspace(t, "damaged.lua", returns("one"), "unread.lua", returns("one"), "good.lua", returns("good"),
 		"uses.lua", "require 'm'\n"+returns("uses"), "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	b.Must(b.PutUnwritten("damaged", returns("two")))
 	b.Must(b.PutUnwritten("unread", returns("two")))
 	b.Crash()
@@ -138,11 +138,11 @@ func TestSaveOverLostSource(t *testing.T) {
 func TestStartWithALostVersion(t *testing.T) {
 	for _, why := range []error{errDamaged, errRowLost} {
 		b := newWorkspace(t, "a.lua", returns("one"))
-		b.Settle()
+		b.AwaitScan()
 		b.Lose("a", 1, why)
 		b.Restart()
 		b.Expect("a", "one")
-		b.Settle()
+		b.AwaitScan()
 		if got := b.Errors.Of("a"); got.Kind != "" {
 			t.Errorf("%v: unexpected source error %+v", why, got)
 		}
@@ -154,7 +154,7 @@ func TestStartWithALostVersion(t *testing.T) {
 // TestStartWithALostRow checks that an outdated file is replaced even if storage has lost the version that the file holds.
 func TestStartWithALostRow(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	b.Must(b.PutUnwritten("a", returns("two")))
 	b.Must(b.PutUnwritten("b", returns("two")))
 	b.Crash()
@@ -163,7 +163,7 @@ func TestStartWithALostRow(t *testing.T) {
 	b.Boot()
 	b.Expect("a", "two")
 	b.Expect("b", "two")
-	b.Settle()
+	b.AwaitScan()
 	b.WantFile("a.lua", returns("two"))
 	b.WantFile("b.lua", returns("two"))
 	if got := b.Errors.All(); len(got) > 0 {
@@ -189,7 +189,7 @@ func TestStartWithoutAFile(t *testing.T) {
 // does.
 func TestStartWithAnUnreadableFile(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "uses.lua", "require 'm'\n"+returns("uses"), "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	b.Crash()
 	for _, name := range []string{"a.lua", "lib/m.lua"} {
 		b.Must(os.Remove(b.Path(name)))
@@ -225,7 +225,7 @@ func TestStartWithAnUnreadableFile(t *testing.T) {
 // version loads.
 func TestUnreadableFileError(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	text := []byte(broken)
 	b.Must(b.Kernel.Publish(t.Context(), "none", storage.Version{
 		Number: 1, Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
@@ -253,7 +253,7 @@ func TestUnreadableFileError(t *testing.T) {
 // TestStartWithRejectedCommits checks that an object still serves its stored version when storage rejects its commits.
 func TestStartWithRejectedCommits(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "good.lua", returns("good"))
-	b.Settle()
+	b.AwaitScan()
 	b.Crash()
 	b.Before.Store(new(hook(func(batch []storage.Commit) error {
 		if slices.ContainsFunc(batch, func(c storage.Commit) bool { return c.Object == "a" }) {

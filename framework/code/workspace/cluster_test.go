@@ -58,7 +58,7 @@ func TestRemovedFiles(t *testing.T) {
 	for _, b := range s {
 		b.Has("lib_m", "old", "a")
 	}
-	s[0].Settle()
+	s[0].AwaitScan()
 	s[0].Must(dataedit.Editor{Kernel: s[0].Kernel}.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
 	s[0].Expect("old", "1")
 	s[0].Must(os.Remove(s[0].Path("lib/m.lua")))
@@ -70,7 +70,7 @@ func TestRemovedFiles(t *testing.T) {
 		b.Expect("new", "nil")
 	}
 	s[0].Restart()
-	s[0].Settle()
+	s[0].AwaitScan()
 	s[0].AwaitNoFile("old.lua")
 	s[0].AwaitNoFile("lib/m.lua")
 	s[2].Crash()
@@ -99,7 +99,7 @@ func TestDeleteModule(t *testing.T) {
 		s[0].AwaitNoFile("lib/m.lua")
 		for _, b := range s {
 			b.Restart()
-			b.Settle()
+			b.AwaitScan()
 		}
 		expectAll(s, "a", "m")
 		s[0].AwaitNoFile("lib/m.lua")
@@ -121,7 +121,7 @@ func TestEditOfARemovedObject(t *testing.T) {
 	s[0].Write("a.lua", returns("edited"))
 	s[0].Write("b.lua", returns("edited"))
 	s[0].Boot()
-	s[0].Settle()
+	s[0].AwaitScan()
 	for _, object := range []id.Object{"a", "b"} {
 		if got := s[0].File(string(object) + ".lua"); got != returns("edited") {
 			t.Errorf("file of %s = %q, want the edit", object, got)
@@ -195,7 +195,7 @@ func TestOldFilesChangeNothing(t *testing.T) {
 	s[0].Until("the file of a is up to date", func() bool { return s[0].File("a.lua") == returns("two") })
 	s[0].AwaitNoFile("b.lua")
 	for _, b := range s {
-		b.Settle()
+		b.AwaitScan()
 		b.Expect("a", "two")
 		b.Expect("b", "not_found")
 		b.WantVersions("a", returns("one"), returns("two"))

@@ -47,7 +47,7 @@ func TestKilledBeforeTheBase(t *testing.T) {
 				b.WantVersions("a", returns("one"), returns("two"))
 			}
 			b.Save("a.lua", returns("one"))
-			b.Settle()
+			b.AwaitScan()
 			b.WantFile("a.lua", returns("one"))
 			b.Expect("a", "one")
 		})

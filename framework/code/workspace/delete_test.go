@@ -19,7 +19,7 @@ import (
 // new object with the same ID starts empty.
 func TestDelete(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("b"), "lib/m.lua", "return {}")
-	b.Settle()
+	b.AwaitScan()
 	b.Must(b.Put("a", returns("two")))
 	b.Must(b.DeleteObject("a"))
 	b.WantGone("a")
@@ -100,7 +100,7 @@ func TestDeleteWithSourceError(t *testing.T) {
 	b.Must(os.Remove(b.Path("c/d.lua")))
 	b.Must(os.Mkdir(b.Path("c/d.lua"), 0o755))
 	b.Must(b.DeleteObject("c_d"))
-	b.Settle()
+	b.AwaitScan()
 	b.Expect("c_d", "not_found")
 	if !b.HasFile("c/d.lua") {
 		t.Error("a folder in place of the file was removed")
@@ -110,7 +110,7 @@ func TestDeleteWithSourceError(t *testing.T) {
 // TestDeleteWhileStopping checks that a deletion that arrives during shutdown completes, although the files are no longer watched.
 func TestDeleteWhileStopping(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	b.Pause()
 	deleted := make(chan error, 1)
 	go func() { deleted <- b.DeleteObject("a") }()
@@ -146,7 +146,7 @@ func TestSavedWhileDeleting(t *testing.T) {
 	})))
 	b.Must(b.DeleteObject("a"))
 	b.Expect("a", "two")
-	b.Settle()
+	b.AwaitScan()
 	b.WantIncarnation("a", 2, returns("two"))
 
 	var once sync.Once
@@ -154,14 +154,14 @@ func TestSavedWhileDeleting(t *testing.T) {
 		if batch[0].Object == "b" {
 			once.Do(func() {
 				b.Save("b.lua", returns("b2"))
-				b.Until("the file has settled", func() bool { return b.Workspace.IsSettled("b.lua") })
+				b.Until("the watcher has seen the file", func() bool { return b.Workspace.HasSeen("b.lua") })
 			})
 		}
 		return nil
 	})))
 	b.Must(b.DeleteObject("b")) // holds the lock, so the watcher cannot read the file
 	b.Expect("b", "b2")
-	b.Settle()
+	b.AwaitScan()
 	if got := b.File("b.lua"); got != returns("b2") {
 		t.Errorf("unexpected file content %q", got)
 	}
@@ -174,7 +174,7 @@ func TestSavedWhileDeleting(t *testing.T) {
 // later.
 func TestDeletionThatIsNotStored(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("b"), "c.lua", returns("c"))
-	b.Settle()
+	b.AwaitScan()
 	failing := func(object id.Object) *hook {
 		return new(hook(func(batch []storage.Commit) error {
 			if batch[0].Object == object && batch[0].Incarnation == 2 {
@@ -193,7 +193,7 @@ func TestDeletionThatIsNotStored(t *testing.T) {
 	if got := b.File("a.lua"); got != returns("one") {
 		t.Errorf("unexpected file content %q", got)
 	}
-	b.Settle()
+	b.AwaitScan()
 	newest := workspacetest.LostVersion{Object: "a", Number: b.Info("a").Head}
 	b.Lost.Store(newest, errs.New(errs.Unavailable, "storage_down", "not now"))
 	b.Down.Store(true)
@@ -202,7 +202,7 @@ func TestDeletionThatIsNotStored(t *testing.T) {
 	}
 	b.Down.Store(false)
 	b.Lost.Delete(newest)
-	b.Settle()
+	b.AwaitScan()
 	b.Expect("a", "one")
 	b.WantVersions("a", returns("one"))
 
@@ -212,7 +212,7 @@ func TestDeletionThatIsNotStored(t *testing.T) {
 	if err := b.DeleteObject("c"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("rejected deletion: got %v, want Unavailable", err)
 	}
-	b.Settle()
+	b.AwaitScan()
 	b.WantGone("c") // the script was removed on purpose, so it is not restored
 
 	b.Before.Store(nil)
@@ -267,7 +267,7 @@ func TestRacingDeletions(t *testing.T) {
 		}
 	})
 	all.Wait()
-	b.Settle()
+	b.AwaitScan()
 	for n, times := range numbers {
 		if times > 1 {
 			t.Errorf("version %d was created %d times", n, times)
@@ -334,7 +334,7 @@ func TestFailedRemovalStrandsNothing(t *testing.T) {
 	})))
 	b.Must(os.Remove(b.Path("a.lua")))
 	b.Until("the script is removed", func() bool { return b.PathOf("a") == "" })
-	b.Settle()
+	b.AwaitScan()
 	if n := strings.Count(b.Output.String(), "1 waiting job cannot run"); n != 1 {
 		t.Errorf("got %d warnings, want 1:\n%s", n, b.Output)
 	}

@@ -33,7 +33,7 @@ func TestEmbeddedFile(t *testing.T) {
 	b.Expect("shop", "shop two")
 	b.Save("shop.lua", shows("new", "page.html"))
 	b.Expect("shop", "new two")
-	b.Settle()
+	b.AwaitScan()
 	got := strings.Join(messages(b, "shop"), "; ")
 	if got != "Read from shop.lua; Read from shop.lua (changed: page.html); Read from shop.lua" {
 		t.Errorf("version messages = %q", got)
@@ -112,7 +112,7 @@ func TestScriptAndPageChangeTogether(t *testing.T) {
 	b.Together(func() { b.Write("shop.lua", broken); b.Write("shop/page.html", "three") })
 	b.Until("the script is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
 	b.Save("shop/page.html", "four")
-	b.Settle()
+	b.AwaitScan()
 	b.Save("shop.lua", shows("four", "page.html"))
 	b.Expect("shop", "four four")
 
@@ -125,7 +125,7 @@ func TestScriptAndPageChangeTogether(t *testing.T) {
 	if got := b.File("shop.lua") + b.File("shop/page.html"); got != shows("two", "page.html")+"two" {
 		t.Errorf("file contents = %s", got)
 	}
-	b.Settle()
+	b.AwaitScan()
 	end()
 	b.Restart()
 	b.Expect("shop", "two two")
@@ -149,7 +149,7 @@ func TestRollbackOfEmbeddedFiles(t *testing.T) {
 	if b.File("shop/page.html") != "one " || b.File("lib/site.css") != "new" {
 		t.Error("the files do not match the running version")
 	}
-	b.Settle()
+	b.AwaitScan()
 	if n := len(b.Versions("shop")); n != 4 {
 		t.Errorf("got %d versions, want 4: %q", n, messages(b, "shop"))
 	}
@@ -252,12 +252,12 @@ func TestPublishWithEmbeddedFiles(t *testing.T) {
 	}
 	b.Must(b.Put("other", shows("other", "lib/all.css")))
 	b.Expect("other", "other changed")
-	b.Settle()
+	b.AwaitScan()
 	if got := b.File("shop.lua"); got != shows("four", "lib/all.css") {
 		t.Errorf("unexpected file content %q", got)
 	}
 	b.Save("shop/new.css", "no longer embedded")
-	b.Settle()
+	b.AwaitScan()
 	if n := len(b.Versions("shop")); n != 5 {
 		t.Errorf("got %d versions, want 5", n)
 	}
@@ -309,12 +309,12 @@ func TestSentFiles(t *testing.T) {
 // which can resolve a conflict.
 func TestSavedWithItsPage(t *testing.T) {
 	b := newWorkspace(t, "shop.lua", shows("one", "page.html"), "shop/page.html", "one")
-	b.Settle()
+	b.AwaitScan()
 	b.Write("shop/page.html", "two")
 	b.Write("shop.lua", shows("two", "page.html"))
 	b.Must(b.Put("shop", shows("two", "page.html")))
 	b.Expect("shop", "two two")
-	b.Settle()
+	b.AwaitScan()
 
 	b.Together(func() {
 		b.Write("shop/page.html", "mine")
@@ -332,7 +332,7 @@ func TestSavedWithItsPage(t *testing.T) {
 // are then restored.
 func TestConflictIsDropped(t *testing.T) {
 	b := newWorkspace(t, "shop.lua", shows("one", "page.html"), "shop/page.html", "one")
-	b.Settle()
+	b.AwaitScan()
 	b.Together(func() {
 		b.Write("shop/page.html", "mine")
 		b.Must(b.Put("shop", shows("two", "page.html")))
@@ -358,7 +358,7 @@ func TestKilledWhileFilesAreReplaced(t *testing.T) {
 		b.Expect("shop", "one one")
 		b.Together(func() { b.Write("shop.lua", shows("two", "page.html")); b.Write("shop/page.html", "two") })
 		b.Expect("shop", "two two")
-		b.Settle()
+		b.AwaitScan()
 		// Simulate a crash after `done` files were written. The newest version is stored, but the previous version is the base.
 		b.Before.Store(rejectBases)
 		_, err := b.RollBackTo("shop", 1)
@@ -461,7 +461,7 @@ func TestFileOfTwoScripts(t *testing.T) {
 	b.Expect("a", "a one")
 	b.Expect("a_b", "b one")
 	b.Must(b.Delete(t.Context(), "a", ""))
-	b.Settle()
+	b.AwaitScan()
 	b.Expect("a_b", "b one")
 	if b.File("a/b/page.html") != "one" {
 		t.Error("a file that another object embeds was removed")

@@ -16,8 +16,8 @@ func (w *Workspace) Lock(object id.Object) (unlock func()) {
 	return e.syncing.Unlock
 }
 
-// IsSettled reports whether the watcher has seen a file's current content.
-func (w *Workspace) IsSettled(path string) bool {
+// HasSeen reports whether the watcher has seen a file's current content.
+func (w *Workspace) HasSeen(path string) bool {
 	_, err := w.folder.Read(path)
 	return err == nil
 }

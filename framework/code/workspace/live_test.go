@@ -35,7 +35,7 @@ func TestSavesAreLive(t *testing.T) {
 	b.Must(f.Close())
 	b.Expect("a", "four")
 	b.Must(os.Chtimes(b.Path("a.lua"), time.Now(), time.Now()))
-	b.Settle()
+	b.AwaitScan()
 	b.WantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"))
 	b.Save("sub/new.lua", returns("new"))
 	b.Expect("sub_new", "new")
@@ -60,7 +60,7 @@ func TestQuickSaves(t *testing.T) {
 		}
 	}
 	took := time.Since(began) // the file can settle at most once per Quiet interval
-	b.Settle()
+	b.AwaitScan()
 	last := -1
 	all := b.Versions("a")
 	for _, text := range all[1:] {
@@ -86,7 +86,7 @@ func TestBrokenSave(t *testing.T) {
 	}
 	b.Until("the error is in the object's log", func() bool { return strings.Contains(b.Entries("a"), `ERROR a.lua:2: `) })
 	b.Must(os.Chtimes(b.Path("a.lua"), time.Now(), time.Now()))
-	b.Settle()
+	b.AwaitScan()
 	if n := strings.Count(b.Entries("a"), "ERROR"); n != 1 {
 		t.Errorf("the error was logged %d times, want once", n)
 	}
@@ -114,7 +114,7 @@ func TestBrokenSave(t *testing.T) {
 func TestEmptyFile(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	b.Write("a.lua", "")
-	b.Settle()
+	b.AwaitScan()
 	b.Expect("a", "one")
 	b.Restart()
 	b.Expect("a", "one")
@@ -164,7 +164,7 @@ func TestRemovalAndReturn(t *testing.T) {
 func TestSaveOverHTTP(t *testing.T) {
 	b := newWorkspace(t, "sub/a.lua", returns("one"))
 	b.Must(os.Chmod(b.Path("sub/a.lua"), 0o600))
-	b.Settle()
+	b.AwaitScan()
 	b.Must(b.Put("sub_a", returns("two")))
 	b.Must(b.Put("sub_a", returns("three")))
 	if got := b.File("sub/a.lua"); got != returns("three") {
@@ -178,7 +178,7 @@ func TestSaveOverHTTP(t *testing.T) {
 	if got := b.File("made.lua"); got != returns("made") {
 		t.Errorf("unexpected content of the new file: %q", got)
 	}
-	b.Settle()
+	b.AwaitScan()
 	b.WantVersions("sub_a", returns("one"), returns("two"), returns("three"))
 	b.WantVersions("made", returns("made"))
 	b.Save("sub/a.lua", returns("four"))
@@ -207,7 +207,7 @@ func TestConflict(t *testing.T) {
 	b.Until("the conflict is in the object's log", func() bool { return strings.Contains(b.Entries("a"), "source_conflict") })
 	b.Must(b.Put("a", returns("three")))
 	b.Save("a.lua", returns("edited more"))
-	b.Settle()
+	b.AwaitScan()
 	inConflict()
 	b.Restart()
 	inConflict()
@@ -289,7 +289,7 @@ func TestRacingSaves(t *testing.T) {
 		}
 	})
 	both.Wait()
-	b.Settle()
+	b.AwaitScan()
 	all := b.Versions("a")
 	seen := map[string]int{}
 	puts := 0
@@ -368,7 +368,7 @@ func TestTwoFilesOneID(t *testing.T) {
 	b.Must(os.Remove(b.Path("a_b.lua")))
 	b.Expect("a_b", "second")
 	b.Must(os.Rename(b.Path("a/b.lua"), b.Path("a_b.lua"))) // move the file
-	b.Settle()
+	b.AwaitScan()
 	b.Expect("a_b", "second")
 	b.WantVersions("a_b", returns("first"), returns("second"), returns("second")) // a version includes its path
 }
@@ -417,7 +417,7 @@ func TestModulesAreLive(t *testing.T) {
 	b.Expect("early", "source_invalid")
 	b.Save("lib/late.lua", "return 'there'")
 	b.Expect("early", "there")
-	b.Settle()
+	b.AwaitScan()
 	b.WantVersions("early", "local late = require 'late'\nfunction GET() return late end")
 	b.WantVersions("plain", returns("plain"))
 	if n := len(b.Versions("a")); n != 5 {
@@ -497,12 +497,12 @@ func TestImported(t *testing.T) {
 // service.
 func TestPublishRestoresObject(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	for _, text := range []string{returns("one"), returns("two")} {
 		b.Must(os.Remove(b.Path("a.lua")))
 		b.Expect("a", "not_found")
 		b.Must(b.Put("a", text))
-		b.Settle()
+		b.AwaitScan()
 		if got := b.File("a.lua"); got != text {
 			t.Errorf("file = %q, want %q", got, text)
 		}
@@ -518,7 +518,7 @@ func TestPublishRestoresObject(t *testing.T) {
 // file.
 func TestSaveThatIsNotStored(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	full := errs.New(errs.Unavailable, "", "The disk is full.")
 	b.Before.Store(new(hook(func(batch []storage.Commit) error { return full })))
 	for _, object := range []id.Object{"a", "made"} {
@@ -533,7 +533,7 @@ func TestSaveThatIsNotStored(t *testing.T) {
 	b.Before.Store(nil)
 	b.Expect("b", "three")
 	for range 2 {
-		b.Settle()
+		b.AwaitScan()
 		b.Expect("a", "one")
 		b.WantGone("made")
 		b.WantVersions("a", returns("one"))
@@ -560,7 +560,7 @@ func TestCallsEndOnTheirVersion(t *testing.T) {
 // TestSaveIsOneCommit checks that a save stores the version in one commit, and writes the file afterward.
 func TestSaveIsOneCommit(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	for _, object := range []id.Object{"a", "made"} {
 		before := b.Info(object)
 		b.Before.Store(onSave(object, func(storage.Commit) error {
@@ -584,7 +584,7 @@ func TestSaveIsOneCommit(t *testing.T) {
 // does not disturb a later save.
 func TestSaveWithUnknownOutcome(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"), "b.lua", returns("one"), "c.lua", returns("one"))
-	b.Settle()
+	b.AwaitScan()
 	unknown := errs.New(errs.Unknown, "", "The storage died.")
 	failing := func(storage.Commit) error { return unknown }
 	for object, when := range map[id.Object]interface{ Store(*hook) }{"a": &b.Before, "b": &b.After} {
@@ -606,7 +606,7 @@ func TestSaveWithUnknownOutcome(t *testing.T) {
 		}
 		b.Before.Store(nil)
 		b.Must(b.Put(object, returns("three")))
-		b.Settle()
+		b.AwaitScan()
 		b.Expect(object, "three")
 		if got := b.Errors.Of(object); got.Kind != "" || b.File(string(object)+".lua") != returns("three") {
 			t.Errorf("file = %q, source error = %+v", b.File(string(object)+".lua"), got)

@@ -235,7 +235,7 @@ func TestRandomChanges(t *testing.T) {
 	c := &changes{written: map[string]writing{}, acknowledged: map[uint64]string{}, rolled: map[uint64]bool{}}
 	c.written[returns("begin")] = writing{loads: true}
 	c.fixture = newWorkspace(t, "a.lua", returns("begin"))
-	c.Settle()
+	c.AwaitScan()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range testenv.Size(12, 400) {
 		if c.Errors.Of("a").Kind == sources.Conflict && r.IntN(3) > 0 { // the author discards the edit
@@ -260,7 +260,7 @@ func TestRandomChanges(t *testing.T) {
 		case 1:
 			c.unwritten()
 		}
-		c.Settle()
+		c.AwaitScan()
 		wrong := ""
 		for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
 			if wrong = c.inconsistency(); wrong == "" {

@@ -27,7 +27,7 @@ func stays(s []*fixture, object id.Object, want string) {
 	for _, b := range s {
 		b.T.Helper()
 		b.Restart()
-		b.Settle()
+		b.AwaitScan()
 		sources.NewEditor(b.Manager).Together(b.T.Context(), func() {}) // waits for a relink in progress
 		if got := b.Get(object); got != want {
 			b.T.Fatalf("GET %s on %s after a restart = %q, want %q\n%s", object, b.ID, got, want, b.Output)
@@ -146,7 +146,7 @@ func TestSavingAModuleReplacesABrokenFile(t *testing.T) {
 func TestSavingASharedFileThatNoScriptEmbeds(t *testing.T) {
 	b := newWorkspace(t, "lib/site.css", "on disk", "a.lua", returns("a"))
 	b.Must(b.Put("lib_site.css", "saved"))
-	b.Settle()
+	b.AwaitScan()
 	b.WantVersions("lib_site.css", "on disk", "saved")
 	if got := b.File("lib/site.css"); got != "saved" {
 		t.Errorf("file = %q, want the saved text", got)

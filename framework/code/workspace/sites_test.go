@@ -12,7 +12,7 @@ import (
 // TestNameMoves checks that a renamed script keeps its host name, and that no conflict is logged.
 func TestNameMoves(t *testing.T) {
 	b := newWorkspace(t, "shop.lua", withHost("'shop.example.com'", "shop"))
-	b.Settle()
+	b.AwaitScan()
 	b.Must(os.Rename(b.Path("shop.lua"), b.Path("store.lua")))
 	b.Expect("shop", "not_found")
 	b.AwaitSite("shop.example.com", "store")
@@ -25,7 +25,7 @@ func TestNameMoves(t *testing.T) {
 func TestNameComesBack(t *testing.T) {
 	b := newWorkspace(t, "shop.lua", withHost("'shop.example.com'", "shop"), "c.lua", withHost("'c.example.com'", "c"))
 	b.WantSite("shop.example.com", "shop")
-	b.Settle()
+	b.AwaitScan()
 	b.Together(func() {
 		b.Must(os.Rename(b.Path("shop.lua"), b.Path("away")))
 		if err := b.Put("other", withHost("{ 'shop.example.com', 'c.example.com' }", "other")); !errs.Is(err, errs.Source) {
@@ -40,7 +40,7 @@ func TestNameComesBack(t *testing.T) {
 func TestNamesAreSwapped(t *testing.T) {
 	const x, y = "{ 'x.example.com', 'www.x.example.com' }", "{ 'y.example.com', 'www.y.example.com' }"
 	b := newWorkspace(t, "a.lua", withHost(x, "a"), "b.lua", withHost(y, "b"))
-	b.Settle()
+	b.AwaitScan()
 	b.Together(func() {
 		b.Write("a.lua", withHost(y, "new a"))
 		b.Write("b.lua", withHost(x, "new b"))

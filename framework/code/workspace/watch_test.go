@@ -72,7 +72,7 @@ func TestCheckout(t *testing.T) {
 		list = append(list, path, text)
 	}
 	b := newWorkspace(t, list...)
-	b.Settle()
+	b.AwaitScan()
 	objects := []id.Object{"moves_about"}
 	for i := range scripts {
 		objects = append(objects, id.Object(fmt.Sprintf("s%d", i)))
@@ -107,7 +107,7 @@ func TestCheckout(t *testing.T) {
 		for _, object := range objects {
 			b.Expect(object, fmt.Sprint(release))
 		}
-		b.Settle()
+		b.AwaitScan()
 		close(done)
 		calls.Wait()
 		if pause > scriptdir.Quiet {

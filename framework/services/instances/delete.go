@@ -35,14 +35,14 @@ type Deleted struct {
 // Delete returns errs.NotFound if there is nothing to do, and errs.Conflict if a token or an old ID is in the way. It also works while
 // the script is out of service.
 func (m *Manager) Delete(ctx context.Context, name id.Object, release bool) (Deleted, error) {
-	done, err := m.deleteAndSettle(ctx, name, deletion{Among: instance.Selector(name), Release: release})
+	done, err := m.deleteAndProcessMarks(ctx, name, deletion{Among: instance.Selector(name), Release: release})
 	if err == nil && done == (Deleted{}) {
 		err = kernel.NotInService(name)
 	}
 	return done, err
 }
 
-func (m *Manager) deleteAndSettle(ctx context.Context, name id.Object, d deletion) (Deleted, error) {
+func (m *Manager) deleteAndProcessMarks(ctx context.Context, name id.Object, d deletion) (Deleted, error) {
 	if err := m.CheckNoOldIDs(ctx, name); err != nil {
 		return Deleted{}, err
 	}
@@ -50,7 +50,7 @@ func (m *Manager) deleteAndSettle(ctx context.Context, name id.Object, d deletio
 	if err != nil {
 		return done, err
 	}
-	if _, err := m.SettleMarks(ctx, name); err != nil {
+	if _, err := m.ProcessMarks(ctx, name); err != nil {
 		m.Log.Debug("the cleanup after deleting an instance continues in the background", "object", name, "error", err)
 	}
 	return done, nil
@@ -66,7 +66,7 @@ func (m *Manager) DeleteAll(ctx context.Context, only instance.Selector, after i
 		return Summary{}, "", err
 	}
 	s, next, err := m.visit(ctx, only, after, instance.IsKept, func(ctx context.Context, name id.Object) (bool, error) {
-		done, err := m.deleteAndSettle(ctx, name, deletion{Among: only, Release: release})
+		done, err := m.deleteAndProcessMarks(ctx, name, deletion{Among: only, Release: release})
 		q.deleting.Store(only, time.Now().Add(pageGap))
 		return done != Deleted{}, err
 	})
@@ -176,7 +176,7 @@ func (m *Manager) Erase(ctx context.Context, name id.Object) error {
 	if err := m.at.erase(ctx, name, ""); err != nil {
 		return err
 	}
-	_, err := m.SettleMarks(ctx, name)
+	_, err := m.ProcessMarks(ctx, name)
 	return err
 }
 

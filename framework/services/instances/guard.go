@@ -116,8 +116,8 @@ func (m *Manager) remaining(ctx context.Context, script id.Object) (problem stri
 			return nil
 		}
 		name := info.Object
-		if info.Due <= storage.Held+1 { // it may be unsettled
-			if _, err := m.SettleMarks(ctx, name); err != nil {
+		if info.Due <= storage.DueNow { // it may have marks
+			if _, err := m.ProcessMarks(ctx, name); err != nil {
 				return harmless(err, name)
 			}
 		}

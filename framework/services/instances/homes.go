@@ -30,13 +30,13 @@ type none = struct{}
 // routes lists the work that may have to run on another station. Where it never has to, a route is a plain function call.
 type routes struct {
 	// At the instance's home:
-	delete     rpc.Func[id.Object, deletion, Deleted]
-	settle     rpc.Func[id.Object, none, bool]
-	indexValue rpc.Func[id.Object, none, []byte]
-	upgrade    rpc.Action[id.Object, upgradeRequest]
-	erase      rpc.Action[id.Object, instance.Selector]
-	reset      rpc.Action[id.Object, none]
-	purge      rpc.Action[id.Object, none]
+	delete       rpc.Func[id.Object, deletion, Deleted]
+	processMarks rpc.Func[id.Object, none, bool]
+	indexValue   rpc.Func[id.Object, none, []byte]
+	upgrade      rpc.Action[id.Object, upgradeRequest]
+	erase        rpc.Action[id.Object, instance.Selector]
+	reset        rpc.Action[id.Object, none]
+	purge        rpc.Action[id.Object, none]
 
 	// At the script's home:
 	objects        rpc.Func[id.Object, storage.ObjectsQuery, []storage.ObjectInfo]
@@ -63,7 +63,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 	}
 	return routes{
 		delete:         rpc.Register(peers, "/instance/delete", m.deleteHere),
-		settle:         rpc.Register(peers, "/instance/settle", m.settleHere),
+		processMarks:   rpc.Register(peers, "/instance/settle", m.processMarksHere),
 		indexValue:     rpc.Register(shards, "/instance/value", m.indexValue),
 		upgrade:        rpc.RegisterAction(shards, "/instance/upgrade", m.upgradeHere),
 		erase:          rpc.RegisterAction(peers, "/instance/erase", m.erase),

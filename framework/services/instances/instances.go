@@ -54,11 +54,11 @@ type Manager struct {
 	TokenNaming  func(tenant id.Object) string
 	AwaitBackups func(ctx context.Context, from, to id.Object) error
 
-	at                 routes
-	stations           func() []id.Station // see Connect; nil on a standalone station
-	spread             bool
-	visitors           perclient.Table[netip.Addr, *rate.Limiter]
-	settling, indexing objectlock.Table // see settleHere and reindex
+	at                   routes
+	stations             func() []id.Station // see Connect; nil on a standalone station
+	spread               bool
+	visitors             perclient.Table[netip.Addr, *rate.Limiter]
+	processing, indexing objectlock.Table // see processMarksHere and reindex
 
 	mu      sync.Mutex
 	scripts map[id.Object]*script // the scripts in service that may have instances

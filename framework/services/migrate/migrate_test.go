@@ -122,10 +122,10 @@ func (s *station) until(what string, ok func() bool) {
 	}
 }
 
-// settle waits until the runner has finished or failed, without calling the object.
-func (s *station) settle() {
+// awaitRunner waits until the runner has finished or failed, without calling the object.
+func (s *station) awaitRunner() {
 	s.t.Helper()
-	s.until("the runner has settled", func() bool { return !s.Running("shop") })
+	s.until("the runner has stopped", func() bool { return !s.Running("shop") })
 }
 
 func (s *station) status(name string) Status {
@@ -172,14 +172,14 @@ func TestMigrationsRunOnceInOrder(t *testing.T) {
 		t.Errorf("the first call returned %q, %v", got, err)
 	}
 	s.serve(strings.Replace(steps, `"first", "second"`, `"second", "first"`, 1))
-	s.settle()
+	s.awaitRunner()
 	s.want("steps", `"a<b>c"`)
 }
 
 func TestStartupLoadsLittle(t *testing.T) {
 	s := newStation(t)
 	s.serve(steps)
-	s.settle()
+	s.awaitRunner()
 	s.want("steps", `"a<b>c"`)
 	s.stop()
 	if s.woken.Swap(0) == 0 {
@@ -187,12 +187,12 @@ func TestStartupLoadsLittle(t *testing.T) {
 	}
 	s.start()
 	plain := s.serve(`function GET() end`)
-	s.settle()
+	s.awaitRunner()
 	if n := plain.loads.Load(); n > 0 {
 		t.Errorf("a script without migrations was loaded %d times", n)
 	}
 	s.serve(steps)
-	s.settle()
+	s.awaitRunner()
 	if status, err := s.Kernel.Status("shop"); err != nil || status.Warm || s.woken.Load() > 0 {
 		t.Errorf("a migrated object was loaded, or the scheduler was told to load it (%v)", err)
 	}
@@ -201,9 +201,9 @@ func TestStartupLoadsLittle(t *testing.T) {
 func TestRemovingAMarkerRunsTheMigrationAgain(t *testing.T) {
 	s := newStation(t)
 	s.serve(steps)
-	s.settle()
+	s.awaitRunner()
 	s.check(s.update(func(tx kernel.Tx) error { return tx.Delete(migration.Key("second")) }))
-	s.settle()
+	s.awaitRunner()
 	s.want("steps", `"a<b>cc"`)
 }
 
@@ -236,7 +236,7 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 	s.stop()
 	s.start()
 	s.serve(`object.migrations = { "count" } function count(cursor) state.set("missed", cursor - state.get("n")) end`)
-	s.settle()
+	s.awaitRunner()
 	s.want("missed", "0")
 }
 
@@ -273,7 +273,7 @@ func TestFailures(t *testing.T) {
 			s := newStation(t)
 			s.serve("object.migrations = { 'convert' }\nfunction convert(cursor)\nstate.incr('n') if not cursor then return 1 end\n" +
 				body + "\nend")
-			s.settle()
+			s.awaitRunner()
 			status := s.status("convert")
 			if status.State != Failed || status.Batches != 1 {
 				t.Fatalf("the status is %+v", status)
@@ -302,7 +302,7 @@ func TestAccidentalResults(t *testing.T) {
 				t.Errorf("the status is %+v, want a failure with %q", status, want)
 			}
 			s.serve(`object.migrations = { "convert" } function convert(...) state.incr("n") return ... == nil and 1 end`)
-			s.settle()
+			s.awaitRunner()
 			s.want("n", "2")
 		})
 	}
@@ -312,7 +312,7 @@ func TestSuspensions(t *testing.T) {
 	s := newStation(t)
 	want := func(names ...string) {
 		t.Helper()
-		s.settle()
+		s.awaitRunner()
 		got, err := s.Suspensions(t.Context())
 		s.check(err)
 		if !slices.Equal(got["shop"], names) {
@@ -347,7 +347,7 @@ func TestCallsDoNotRetryAFailedMigration(t *testing.T) {
 	s := newStation(t)
 	began := time.Now()
 	s.serve(`object.migrations = { "convert" } function convert() error("broken") end`)
-	s.settle()
+	s.awaitRunner()
 	for range 100 {
 		if _, err := s.callPatiently("GET"); !migration.Blocked(err) {
 			t.Fatalf("the call returned %v", err)
@@ -396,7 +396,7 @@ func TestDryRun(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := newStation(t)
 			s.serve(strings.Replace(steps, `, "second"`, "", 1))
-			s.settle()
+			s.awaitRunner()
 			report, err := dryRun(t.Context(), s.Kernel, "shop", &script{text: c.draft}, c.limit)
 			s.check(err)
 			var got []string

@@ -80,7 +80,7 @@ type worker struct {
 	urgent  chan struct{} // closed once a call has waited for the worker
 	program Program       // the version that went live, or nil
 
-	settled chan struct{} // closed when the worker stops running; nil while the worker pauses after a failure
+	stopped chan struct{} // closed when the worker stops running; nil while the worker pauses after a failure
 	waiting int           // number of calls in Await
 	current string        // the migration that is running, or empty
 	since   time.Time     // when the worker first ran a batch
@@ -156,7 +156,7 @@ func (r *Runner) Running(object id.Object) bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	w := r.workers[object]
-	return w != nil && w.settled != nil
+	return w != nil && w.stopped != nil
 }
 
 // Await implements kernel.Migrator. It returns migration.ErrPending if the migrations do not finish within migration.MaxWait. If a
@@ -168,11 +168,11 @@ func (r *Runner) Await(ctx context.Context, object id.Object) error {
 	if w == nil {
 		w = r.poke(object)
 	}
-	if w.settled != nil && w.waiting < maxWaiting {
+	if w.stopped != nil && w.waiting < maxWaiting {
 		r.wait(ctx, w)
 	}
 	switch {
-	case w.settled != nil:
+	case w.stopped != nil:
 		return migration.ErrPending
 	case w.failure != nil:
 		return migration.ErrFailed
@@ -180,16 +180,16 @@ func (r *Runner) Await(ctx context.Context, object id.Object) error {
 	return nil
 }
 
-// wait waits briefly for a running worker to settle. The caller holds r.mu, which is released during the wait.
+// wait waits briefly for a running worker to stop. The caller holds r.mu, which is released during the wait.
 func (r *Runner) wait(ctx context.Context, w *worker) {
 	if !isClosed(w.urgent) {
 		close(w.urgent)
 	}
-	settled := w.settled
+	stopped := w.stopped
 	w.waiting++
 	r.mu.Unlock()
 	select {
-	case <-settled:
+	case <-stopped:
 	case <-time.After(migration.MaxWait):
 	case <-ctx.Done():
 	case <-r.ctx.Done():
@@ -225,15 +225,15 @@ func (r *Runner) poke(object id.Object) *worker {
 	return w
 }
 
-// setRunning marks the worker as running or stopped. Stopping closes w.settled, which wakes the calls that are waiting for the worker. The
+// setRunning marks the worker as running or stopped. Stopping closes w.stopped, which wakes the calls that are waiting for the worker. The
 // caller holds Runner.mu.
 func (w *worker) setRunning(running bool) {
 	switch {
-	case running && w.settled == nil:
-		w.settled = make(chan struct{})
-	case !running && w.settled != nil:
-		close(w.settled)
-		w.settled = nil
+	case running && w.stopped == nil:
+		w.stopped = make(chan struct{})
+	case !running && w.stopped != nil:
+		close(w.stopped)
+		w.stopped = nil
 	}
 }
 
@@ -252,7 +252,7 @@ func (r *Runner) work(w *worker) {
 			return
 		}
 		name, err := r.attempt(w)
-		pause, finished := r.settle(w, name, err)
+		pause, finished := r.recordOutcome(w, name, err)
 		if finished {
 			return
 		}
@@ -347,8 +347,8 @@ func declared(p kernel.Program, yield func()) ([]string, error) {
 	return nil, nil
 }
 
-// settle records the outcome of an attempt. It returns the delay before the next attempt, or reports that the worker has finished.
-func (r *Runner) settle(w *worker, name string, err error) (pause time.Duration, finished bool) {
+// recordOutcome records the outcome of an attempt. It returns the delay before the next attempt, or reports that the worker has finished.
+func (r *Runner) recordOutcome(w *worker, name string, err error) (pause time.Duration, finished bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {

@@ -315,15 +315,15 @@ func TestWorkArrivesDuringEmptyCheck(t *testing.T) {
 		s := scheduler.New()
 		s.NoJobs = true
 		var checks atomic.Int64
-		settle := func(_ context.Context, instance id.Object) (bool, error) {
+		maintain := func(_ context.Context, instance id.Object) (bool, error) {
 			checks.Add(1)
-			s.Due(instance, storage.Held+1)
+			s.Due(instance, storage.DueNow)
 			return false, nil
 		}
 		s.Wake("room:a")
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
-		s.Run(ctx, scheduler.Options{Store: r, IsHome: r.isHome, Settle: settle, Log: r.dispatch.Log})
+		s.Run(ctx, scheduler.Options{Store: r, IsHome: r.isHome, MaintainInstance: maintain, Log: r.dispatch.Log})
 		if n := checks.Load(); n != 2 {
 			t.Errorf("the instance was checked %d times, want 2", n)
 		}

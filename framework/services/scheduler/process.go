@@ -21,12 +21,12 @@ import (
 type progress int
 
 const (
-	done      progress = iota // all jobs ran
-	later                     // some jobs cannot run now
-	held                      // some jobs wait for a slot; see share
-	stuck                     // no job could run
-	unsettled                 // Options.Settle failed
-	away                      // this station is not the object's home, or cannot confirm that it is
+	done              progress = iota // all jobs ran
+	later                             // some jobs cannot run now
+	held                              // some jobs wait for a slot; see share
+	stuck                             // no job could run
+	maintenanceFailed                 // Options.MaintainInstance failed
+	away                              // this station is not the object's home, or cannot confirm that it is
 )
 
 // process runs an object's due jobs and sets its next alarm. It calls leave before each job function.
@@ -64,7 +64,7 @@ func (s *Scheduler) process(ctx context.Context, object id.Object, leave func())
 		case how == away || how == later:
 			a.pause = firstPause
 		default: // also back off if nothing was due after all
-			a.woken = how == unsettled // an instance with paused jobs has no due time
+			a.woken = how == maintenanceFailed // an instance with paused jobs has no due time
 			a.pause = min(max(2*a.pause, firstPause), lastPause)
 		}
 		a.after = now.Add(a.pause).Round(0) // strip the monotonic reading, because a.due has none either
@@ -81,13 +81,13 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object, leave func()) 
 		return false, away
 	}
 	if object.IsInstance() {
-		worked, err := s.Settle(ctx, object)
+		worked, err := s.MaintainInstance(ctx, object)
 		if awaitsRepair(err) {
 			return false, later
 		}
 		if err != nil { // the jobs can still run
 			s.Log.Debug("an instance's index update or cleanup was postponed", "object", object, "error", err)
-			defer func() { how = max(how, unsettled) }()
+			defer func() { how = max(how, maintenanceFailed) }()
 		}
 		defer func() { some = some || worked }()
 	}
@@ -157,7 +157,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object, leave func()) 
 // setting s.Options. It returns the job that it ran, if any, and reports whether anything was due. A job's failure is not an error.
 func (s *Scheduler) RunNext(ctx context.Context, object id.Object) (ran *jobs.Job, some bool, err error) {
 	if object.IsInstance() {
-		if some, err = s.Settle(ctx, object); err != nil {
+		if some, err = s.MaintainInstance(ctx, object); err != nil {
 			return nil, false, err
 		}
 	}

@@ -56,8 +56,8 @@ type Options struct {
 	}
 	// IsHome reports whether this station currently runs an object's jobs.
 	IsHome func(object id.Object) bool
-	// Settle does an instance's due work other than jobs, and reports whether there was any.
-	Settle func(ctx context.Context, instance id.Object) (worked bool, err error)
+	// MaintainInstance does an instance's due work other than jobs, and reports whether there was any.
+	MaintainInstance func(ctx context.Context, instance id.Object) (worked bool, err error)
 	// RunningJobsFile, if not empty, is the file that records the running jobs, so that a job that repeatedly kills the
 	// station can be marked as failed.
 	RunningJobsFile string
@@ -74,7 +74,7 @@ type Scheduler struct {
 	// Owns, if not nil, limits the alarms to the objects for which it returns true. Set it before any method is called, and call Moved
 	// when its results have changed.
 	Owns func(id.Object) bool
-	// NoJobs limits the scheduler to calling Settle for instances with marks, so that indexes stay up to date. Set it like Owns.
+	// NoJobs limits the scheduler to calling MaintainInstance for instances with marks, so that indexes stay up to date. Set it like Owns.
 	NoJobs bool
 	// Unthrottled removes the pause between batches of messages. Set it like Owns.
 	Unthrottled bool
@@ -152,7 +152,7 @@ var _ kernel.Jobs = (*Scheduler)(nil)
 func (s *Scheduler) Due(object id.Object, at uint64) {
 	s.runs.notify(object)
 	distant := object.IsInstance() && at > uint64(time.Now().Add(horizon).UnixMicro())
-	if distant || s.NoJobs && at != storage.Held+1 { // see instance.Due
+	if distant || s.NoJobs && at != storage.DueNow { // see instance.Due
 		at = 0
 	}
 	s.change(object, func(a *alarm) {

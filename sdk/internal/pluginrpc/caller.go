@@ -63,7 +63,7 @@ func (s *calls[Res]) Wait(ctx context.Context) error {
 // side.
 //
 // Call returns any error that the other side reports, or errs.Unavailable if the call was definitely not sent. Use
-// Settled to distinguish these two cases from errors that leave the outcome unknown.
+// OutcomeKnown to distinguish these two cases from errors that leave the outcome unknown.
 func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err error) {
 	if err := ctx.Err(); err != nil {
 		return res, unsent(err)

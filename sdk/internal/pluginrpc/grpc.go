@@ -174,15 +174,15 @@ func (e connectionError) Unwrap() error { return e.error }
 // Lost returns the error to report for a call that may have had side effects. It wraps err in errs.Unknown unless err
 // came from the other side or the call was definitely not sent.
 func Lost(err error, op string) error {
-	if err != nil && !Settled(err) && !errs.Is(err, errs.TooLarge) {
+	if err != nil && !OutcomeKnown(err) && !errs.Is(err, errs.TooLarge) {
 		return &errs.Error{Kind: errs.Unknown, Op: op, Err: err}
 	}
 	return err
 }
 
-// Settled reports whether the outcome of a call that returned err is known: either the other process returned err, or
+// OutcomeKnown reports whether the outcome of a call that returned err is known: either the other process returned err, or
 // the call was definitely not sent. It returns false for connection errors.
-func Settled(err error) bool {
+func OutcomeKnown(err error) bool {
 	_, connection := errors.AsType[connectionError](err)
 	return !connection
 }

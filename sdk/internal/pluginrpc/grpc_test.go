@@ -46,8 +46,8 @@ func TestForwardedErrorKeepsWrapper(t *testing.T) {
 	for _, k := range []errs.Kind{errs.Unknown, errs.Timeout, errs.Conflict} {
 		sent := errs.Wrap(k, "test", lost, "wrapper message")
 		got := errs.From(pluginrpc.FromStatus(pluginrpc.ToStatus(sent)))
-		if got.Kind != k || got.Text() != "wrapper message" || !pluginrpc.Settled(got) {
-			t.Errorf("kind %v: got %v %q, Settled = %v", k, got.Kind, got.Text(), pluginrpc.Settled(got))
+		if got.Kind != k || got.Text() != "wrapper message" || !pluginrpc.OutcomeKnown(got) {
+			t.Errorf("kind %v: got %v %q, OutcomeKnown = %v", k, got.Kind, got.Text(), pluginrpc.OutcomeKnown(got))
 		}
 	}
 }
@@ -80,8 +80,8 @@ func TestErrorsWithoutKind(t *testing.T) {
 		codes.ResourceExhausted: errs.TooLarge, codes.Unknown: errs.Internal,
 	} {
 		err := pluginrpc.FromStatus(status.Error(code, "from gRPC"))
-		if errs.KindOf(err) != want || pluginrpc.Settled(err) {
-			t.Errorf("gRPC code %v: got kind %v, Settled = %v; want %v, false", code, errs.KindOf(err), pluginrpc.Settled(err), want)
+		if errs.KindOf(err) != want || pluginrpc.OutcomeKnown(err) {
+			t.Errorf("gRPC code %v: got kind %v, OutcomeKnown = %v; want %v, false", code, errs.KindOf(err), pluginrpc.OutcomeKnown(err), want)
 		}
 	}
 	if pluginrpc.ToStatus(nil) != nil || pluginrpc.FromStatus(nil) != nil {

@@ -37,7 +37,7 @@ func (p *Peer) Forward(w http.ResponseWriter, r *http.Request) error {
 	if x.uploaded != nil {
 		x.stopUpload(true, false) // the caller writes the response from here on
 	}
-	if err == errAborted || !pluginrpc.Settled(err) { //nolint:errorlint // never wrapped
+	if err == errAborted || !pluginrpc.OutcomeKnown(err) { //nolint:errorlint // never wrapped
 		return &errs.Error{Kind: errs.Unknown, Code: "outcome_unknown", Op: "peer", Err: err}
 	}
 	return err

@@ -52,7 +52,7 @@ func TestFaults(t *testing.T) {
 					if f.fresh && b.round > 0 {
 						b.restart()
 					} else if !f.fresh {
-						b.settle()
+						b.awaitSteady()
 					}
 					stop := b.count()
 					since := f.run(b)

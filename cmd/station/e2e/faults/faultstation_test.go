@@ -155,8 +155,8 @@ func (b *faultyStation) awaitNoOrphans(but map[string]int) {
 	}
 }
 
-// settle waits until the plugins have been healthy for one or two health pings.
-func (b *faultyStation) settle() {
+// awaitSteady waits until the plugins have been healthy for one or two health pings.
+func (b *faultyStation) awaitSteady() {
 	b.t.Helper()
 	stationtest.Until(b.t, "the plugins have been healthy for a moment", func() bool {
 		list := b.plugins()

@@ -19,7 +19,7 @@ import (
 
 // check compares the station with the model and records the current moment as a possible target time.
 func (m *model) check() {
-	m.settle()
+	m.awaitBackgroundWork()
 	m.checkState()
 	m.checkQueries()
 	m.checkHistory()
@@ -43,9 +43,9 @@ func (m *model) addMoment() {
 	m.moments = append(m.moments, moment{time.Now(), m.commits, len(m.imports), maps.Clone(m.values), maps.Clone(m.batches), m.script})
 }
 
-// settle waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the object, so the
-// migrations must start on their own.
-func (m *model) settle() {
+// awaitBackgroundWork waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the
+// object, so the migrations must start on their own.
+func (m *model) awaitBackgroundWork() {
 	time.Sleep(time.Until(m.expired))
 	m.migrate()
 	var list apitypes.MigrationList

@@ -51,7 +51,7 @@ func (m *model) randomInput() input {
 func (m *model) callScript() {
 	if !m.canRun(m.script) && m.oneIn(2) {
 		m.release(m.workingScript())
-		m.settle()
+		m.awaitBackgroundWork()
 	}
 	m.write(pick(m, 0, 0, 0, 0, 0, time.Millisecond))
 }
@@ -252,7 +252,7 @@ func (m *model) undoToTime() {
 	switch {
 	case !m.oneIn(3):
 	case crossed, done.Changed > 0 && s == scope{}:
-		m.settle()
+		m.awaitBackgroundWork()
 		command := strings.Fields(done.Reverse[0]) // station undo ID --to TIME [--with-code]
 		var err error
 		now.at, err = time.Parse(time.RFC3339Nano, command[4])

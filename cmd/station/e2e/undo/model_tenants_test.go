@@ -358,7 +358,7 @@ func (s *saas) checkAll() {
 }
 
 func (m *model) checkInstance() {
-	m.settle()
+	m.awaitBackgroundWork()
 	m.checkState()
 	m.checkHistory()
 	m.addMoment()

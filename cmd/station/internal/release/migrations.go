@@ -26,7 +26,7 @@ func (s *Runner) awaitMigrations(ctx context.Context, changes []apitypes.DeployC
 		if len(c.Migrations) == 0 {
 			continue
 		}
-		all, err := s.settledMigrations(ctx, &c, &reported)
+		all, err := s.pollMigrations(ctx, &c, &reported)
 		if err != nil {
 			return fmt.Errorf("stopped waiting for the migrations of %s: %w\n"+
 				`they continue on the station; run "station deploy" again to follow them and to finish the deployment`, c.ObjectID, err)
@@ -50,9 +50,9 @@ func (s *Runner) awaitMigrations(ctx context.Context, changes []apitypes.DeployC
 	return nil
 }
 
-// settledMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes. reported
+// pollMigrations polls an object's migrations until one has failed or none is left to run, reporting progress as it goes. reported
 // holds the time of the last report for any object.
-func (s *Runner) settledMigrations(ctx context.Context, c *apitypes.DeployChange, reported *time.Time) ([]apitypes.Migration, error) {
+func (s *Runner) pollMigrations(ctx context.Context, c *apitypes.DeployChange, reported *time.Time) ([]apitypes.Migration, error) {
 	for {
 		var list apitypes.MigrationList
 		if err := s.Station.Get("/api/objects/"+string(c.ObjectID)+"/migrations", &list); err != nil {

@@ -164,7 +164,7 @@ var paths = map[string]func(a *attempt, force bool) error{
 
 // reason returns the text of a refusal without its position, and without the list of scripts that the save of a module adds.
 func reason(err error) string {
-	_, _, text := luahost.Place(errs.From(err).Text())
+	_, _, text := luahost.SplitPosition(errs.From(err).Text())
 	text, _, _ = strings.Cut(strings.TrimPrefix(text, "a.lua: "), " (this change to lib/m.lua")
 	return text
 }

@@ -52,7 +52,7 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 	jobs.Options = scheduler.Options{
 		Queue: scheduler.Queue{Kernel: s.kernel}, Store: s.store, Outgoing: mock, Log: s.kernel.Log,
 		Courier: &scheduler.Courier{Kernel: s.kernel, Instances: s.instances},
-		IsHome:  func(id.Object) bool { return true }, Settle: s.instances.Settle,
+		IsHome:  func(id.Object) bool { return true }, MaintainInstance: s.instances.Maintain,
 	}
 	err := s.kernel.UpdateJobs(ctx, s.call.Object, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })
 	for last := uint64(until.UnixMicro()); err == nil; {
@@ -76,7 +76,7 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 		} else {
 			refused = s.runJob(ctx, jobs, mock, object, last)
 		}
-		if err = cmp.Or(s.failure, refused, s.settle()); err == nil {
+		if err = cmp.Or(s.failure, refused, s.runCleanups()); err == nil {
 			err = s.test.Script.AfterJob(time.Since(began) - (s.scripted - scripted))
 		}
 	}

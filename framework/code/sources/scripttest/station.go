@@ -52,7 +52,7 @@ type station struct {
 	log     []storage.Entry
 	events  []events.Event
 	due     map[id.Object]uint64 // as in storage.Commit
-	cleanup []func() error       // see settle
+	cleanup []func() error       // see runCleanups
 	failure error                // the first failure of a job in Advance
 }
 
@@ -241,9 +241,9 @@ func (s *station) Committed(e kernel.BatchEvent) {
 	for _, c := range e.Commits {
 		s.due[c.Object] = c.Due
 		s.record(c.Object, c.Entries)
-		if c.Due == storage.Held+1 { // see instance.Due
+		if c.Due == storage.DueNow { // see instance.Due
 			s.cleanup = append(s.cleanup, func() error {
-				_, err := s.instances.SettleMarks(context.Background(), c.Object)
+				_, err := s.instances.ProcessMarks(context.Background(), c.Object)
 				return err
 			})
 		}
@@ -256,7 +256,8 @@ func (s *station) Committed(e kernel.BatchEvent) {
 	}
 }
 
-// noteMessage makes settle apply a message early if it deletes an instance, and no other message is in its queue. The caller holds s.mu.
+// noteMessage makes runCleanups apply a message early if it deletes an instance, and no other message is in its queue. The caller holds
+// s.mu.
 func (s *station) noteMessage(c *storage.Commit, stored storage.StateChange) {
 	m, _ := messages.Parse(stored.Key, stored.Value)
 	if m.Run != instance.DeleteMessage {
@@ -273,8 +274,8 @@ func (s *station) noteMessage(c *storage.Commit, stored storage.StateChange) {
 // ObjectChanged implements kernel.Observer.
 func (*station) ObjectChanged(kernel.ObjectEvent) {}
 
-// settle does what a station does in the background right after a commit: it deletes instances and updates the indexes.
-func (s *station) settle() error {
+// runCleanups does what a station does in the background right after a commit: it deletes instances and updates the indexes.
+func (s *station) runCleanups() error {
 	for len(s.cleanup) > 0 {
 		next := s.cleanup[0]
 		s.cleanup = s.cleanup[1:]

@@ -89,11 +89,11 @@ func (s *station) outside(ctx context.Context, f func() error) error {
 	defer func(outer context.Context) { s.ctx = outer }(s.ctx)
 	s.ctx = ctx
 	wasOpen := s.ended != nil
-	if err := cmp.Or(s.commit(), s.settle()); err != nil {
+	if err := cmp.Or(s.commit(), s.runCleanups()); err != nil {
 		s.fail(err)
 		return err
 	}
-	result, err := f(), s.settle()
+	result, err := f(), s.runCleanups()
 	if err == nil && wasOpen {
 		err = s.begin()
 	}

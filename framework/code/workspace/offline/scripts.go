@@ -296,8 +296,8 @@ func (f *folder) problem(path string, err error) Problem {
 // located returns the Problem for a failure in a script or in one of its modules. It replaces the generic script name
 // in the message and traceback with path.
 func (f *folder) located(path string, line int, message, traceback string) Problem {
-	file, at, message := luahost.Place(message)
-	p := Problem{Path: path, Line: cmp.Or(at, line), Message: luahost.Named(message, path), Traceback: luahost.Named(traceback, path)}
+	file, at, message := luahost.SplitPosition(message)
+	p := Problem{Path: path, Line: cmp.Or(at, line), Message: luahost.WithScriptPath(message, path), Traceback: luahost.WithScriptPath(traceback, path)}
 	if file != "" { // the failure is in a module
 		p.Path = filepath.Join(f.path, file)
 	}
@@ -373,9 +373,9 @@ func nameScriptInLogs(r scripttest.Report, file string) {
 	for _, test := range r.Tests {
 		for i := range test.Log {
 			e := &test.Log[i]
-			e.Message = luahost.Named(e.Message, file)
+			e.Message = luahost.WithScriptPath(e.Message, file)
 			if len(e.Fields) > 0 {
-				e.Fields = []byte(luahost.Named(string(e.Fields), escaped))
+				e.Fields = []byte(luahost.WithScriptPath(string(e.Fields), escaped))
 			}
 		}
 	}

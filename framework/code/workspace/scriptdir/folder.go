@@ -145,7 +145,7 @@ func (f *Folder) Exists(name string) bool {
 // waits for at most the Quiet interval.
 func (f *Folder) All() ([]string, error) {
 	err := f.scan()
-	if wait := f.settleDelay(); err == nil && wait > 0 {
+	if wait := f.timeUntilQuiet(); err == nil && wait > 0 {
 		time.Sleep(wait)
 		err = f.scan()
 	}
@@ -165,9 +165,9 @@ func (f *Folder) All() ([]string, error) {
 	return all, nil
 }
 
-// settleDelay returns the time until all scripts have been unchanged for the Quiet interval. It ignores modification times in the
+// timeUntilQuiet returns the time until all scripts have been unchanged for the Quiet interval. It ignores modification times in the
 // future.
-func (f *Folder) settleDelay() (wait time.Duration) {
+func (f *Folder) timeUntilQuiet() (wait time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range f.files {
@@ -206,7 +206,7 @@ func (f *Folder) Read(name string) (Script, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.files[name] == nil || len(s.Text) == 0 || !f.isSettled(all) {
+	if f.files[name] == nil || len(s.Text) == 0 || !f.isUnchanged(all) {
 		return Script{}, fmt.Errorf("%s: %w", name, ErrChanging)
 	}
 	f.embed(name, parts)

@@ -200,9 +200,9 @@ func (f *Folder) embed(name string, parts []part) {
 	}
 }
 
-// isSettled reports whether the files are unchanged since they were last reported. Empty files count as settled,
+// isUnchanged reports whether the files are unchanged since they were last reported. Empty files count as unchanged,
 // because they are never reported. The caller holds f.mu.
-func (f *Folder) isSettled(parts []part) bool {
+func (f *Folder) isUnchanged(parts []part) bool {
 	return !slices.ContainsFunc(parts, func(p part) bool {
 		s := f.files[p.path]
 		return s != nil && !p.at.equal(s.reported) && (p.at.info == nil || p.at.info.Size() > 0)

@@ -80,9 +80,9 @@ func (b *Station) WantGone(object id.Object) {
 	}
 }
 
-// Settle waits until the station has processed all file changes so far. It saves a marker twice, because a scan that is already in
+// AwaitScan waits until the station has processed all file changes so far. It saves a marker twice, because a scan that is already in
 // progress may see the first marker but miss earlier changes.
-func (b *Station) Settle() {
+func (b *Station) AwaitScan() {
 	b.T.Helper()
 	if b.Server {
 		return

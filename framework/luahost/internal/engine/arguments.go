@@ -86,7 +86,7 @@ func Return(L *lua.LState, results ...lua.LValue) int {
 // Nothing returns nil and an error message to the script. If the script discards the message, Nothing saves the message with
 // Note, so that a later error can include it.
 func Nothing(L *lua.LState, function, why string) int {
-	if inside(L).CurrentFrame.NRet < 2 {
+	if internals(L).CurrentFrame.NRet < 2 {
 		Note(L, function+" returned nil: "+why)
 	}
 	return Return(L, lua.LNil, lua.LString(why))
@@ -110,19 +110,19 @@ func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 }
 
 // Array returns the array part of a table, which may end in nils. The caller must not modify it.
-func Array(t *lua.LTable) []lua.LValue { return luavalue.Inside(t).Array }
+func Array(t *lua.LTable) []lua.LValue { return luavalue.Internals(t).Array }
 
 // Len returns the length of a list. It charges steps for any trailing nils, because gopher-lua has to scan past them.
 func Len(L *lua.LState, t *lua.LTable) int {
 	n := t.Len()
-	Charge(L, (len(luavalue.Inside(t).Array)-n)/16)
+	Charge(L, (len(luavalue.Internals(t).Array)-n)/16)
 	return n
 }
 
 // Next returns the key and value that follow key, or LNil at the end of the table. It charges steps for skipping array holes
 // and deleted keys, both of which gopher-lua retains.
 func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue) {
-	in := luavalue.Inside(t)
+	in := luavalue.Internals(t)
 	size, from, ok := len(in.Array), 0, key == lua.LNil
 	if n, isNumber := key.(lua.LNumber); isNumber && n >= 1 && n <= lua.LNumber(size) && n == lua.LNumber(int(n)) {
 		from, ok = int(n), true

@@ -46,7 +46,7 @@ func coCreate(L *lua.LState, create lua.LGFunction) int {
 	L.SetContext(vm)
 	thread := L.Get(-1).(*lua.LState)
 	thread.SetContext(vm)
-	in := inside(thread)
+	in := internals(thread)
 	run := in.MainLoop
 	in.MainLoop = func(L *lua.LState, frame unsafe.Pointer) { // gopher-lua overwrites Panic on the first resume
 		in.MainLoop, L.Panic = run, raisePlain
@@ -78,10 +78,10 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 	if n, ok := expectedResults(thread); ok {
 		L.SetTop(1 + n)
 	}
-	stack := len(inside(thread).Reg.Array)
-	Reserve(L, 16*(len(inside(L).Reg.Array)-stackValues)) // the resumed thread's stack may grow as large as the caller's
+	stack := len(internals(thread).Reg.Array)
+	Reserve(L, 16*(len(internals(L).Reg.Array)-stackValues)) // the resumed thread's stack may grow as large as the caller's
 	n := resume(L)
-	Reserve(L, 16*(len(inside(thread).Reg.Array)-stack))
+	Reserve(L, 16*(len(internals(thread).Reg.Array)-stack))
 	if thread.Dead && vm.coroutines > 0 {
 		vm.coroutines--
 	}
@@ -95,7 +95,7 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 // `local a, b = coroutine.yield()`. It returns false if the thread accepts any number of values. The count is needed because
 // gopher-lua does not pad missing values, and would leave a and b uninitialized instead of setting them to nil.
 func expectedResults(thread *lua.LState) (int, bool) {
-	f := inside(thread).CurrentFrame
+	f := internals(thread).CurrentFrame
 	if f == nil { // not started yet
 		return 0, false
 	}
@@ -117,7 +117,7 @@ func coWrapped(L *lua.LState, resume lua.LGFunction) int {
 // coYield implements coroutine.yield. Like Lua 5.1, it rejects a yield across a Go function, a metamethod or an iterator.
 // gopher-lua does not detect such yields.
 func coYield(L *lua.LState) int {
-	for f := inside(L).CurrentFrame.Parent; f != nil; f = f.Parent {
+	for f := internals(L).CurrentFrame.Parent; f != nil; f = f.Parent {
 		if f.Fn.IsG {
 			L.RaiseError("attempt to yield across a built-in function")
 		}

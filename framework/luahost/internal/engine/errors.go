@@ -92,24 +92,26 @@ func describe(v lua.LValue) string {
 }
 
 // line returns the line that a Lua function is executing, or the function's first line if execution has not started.
-func (f *frameInside) line() int { return f.Fn.Proto.DbgSourcePositions[max(f.Pc-1, 0)] }
+func (f *frameLayout) line() int { return f.Fn.Proto.DbgSourcePositions[max(f.Pc-1, 0)] }
 
-// place returns the position of a Lua function as a message prefix, such as "shop.lua:12: ".
-func (f *frameInside) place() string { return fmt.Sprintf("%s:%d: ", f.Fn.Proto.SourceName, f.line()) }
+// position returns the position of a Lua function as a message prefix, such as "shop.lua:12: ".
+func (f *frameLayout) position() string {
+	return fmt.Sprintf("%s:%d: ", f.Fn.Proto.SourceName, f.line())
+}
 
-// Place returns the position of the function at a stack level, or "" if it is not a Lua function.
-func Place(L *lua.LState, level int) string {
+// Position returns the position of the function at a stack level, or "" if it is not a Lua function.
+func Position(L *lua.LState, level int) string {
 	f := frameAt(L, level)
 	if f == nil || f.Fn.IsG {
 		return ""
 	}
-	return f.place()
+	return f.position()
 }
 
 // frameAt returns the frame at a stack level, or nil. As in Lua 5.1, level 0 is the running Go function, level 1 is its caller, and frames
 // replaced by tail calls still count.
-func frameAt(L *lua.LState, level int) *frameInside {
-	f := inside(L).CurrentFrame
+func frameAt(L *lua.LState, level int) *frameLayout {
+	f := internals(L).CurrentFrame
 	for ; level > 0 && f != nil; f = f.Parent {
 		level--
 		if !f.Fn.IsG {
@@ -129,10 +131,10 @@ func traceback(L *lua.LState) (line int, text string) {
 	b.WriteString("stack traceback:")
 	lines, last := 0, ""
 	for ; L != nil; L = L.Parent {
-		for f := inside(L).CurrentFrame; f != nil && lines < maxFrames; f = f.Parent {
+		for f := internals(L).CurrentFrame; f != nil && lines < maxFrames; f = f.Parent {
 			at := "[station]: "
 			if !f.Fn.IsG {
-				at, line = f.place(), cmp.Or(line, f.line())
+				at, line = f.position(), cmp.Or(line, f.line())
 			}
 			if at += "in " + f.name(); at != last { // collapse recursive calls
 				b.WriteString("\n\t" + at)
@@ -145,7 +147,7 @@ func traceback(L *lua.LState) (line int, text string) {
 }
 
 // name describes a frame's function, using the name by which the function was called.
-func (f *frameInside) name() string {
+func (f *frameLayout) name() string {
 	switch caller := f.Parent; {
 	case caller == nil && !f.Fn.IsG && f.Fn.Proto.LineDefined == 0:
 		return "main chunk"
@@ -175,7 +177,7 @@ func (f *frameInside) name() string {
 // gopher-lua closes no upvalues while an error handler is set. Protected therefore always sets a handler, and that handler
 // closes only the upvalues of the functions being unwound.
 func Protected(L *lua.LState, args int) (object lua.LValue, ok bool) {
-	vm, in := Of(L), inside(L)
+	vm, in := Of(L), internals(L)
 	handled, from := in.HasErrorFunc, vm.closeFrom
 	vm.closeFrom = in.Reg.Top - args - 1
 	err := L.PCall(args, lua.MultRet, vm.env.closer)
@@ -207,7 +209,7 @@ func (vm *VM) catch(L *lua.LState, api *lua.ApiError) {
 // closeUpvalues is the error handler that Protected installs. It runs while the failed frames are still on the stack, and returns
 // the error object as rewritten by explain.
 func closeUpvalues(L *lua.LState) int {
-	from, link := Of(L).closeFrom, &inside(L).Uvcache
+	from, link := Of(L).closeFrom, &internals(L).Uvcache
 	for *link != nil && (*link).Index < from {
 		link = &(*link).Next
 	}
@@ -218,17 +220,17 @@ func closeUpvalues(L *lua.LState) int {
 		(*lua.Upvalue)(unsafe.Pointer(uv)).Close()
 		uv = next
 	}
-	L.Push(explain(L, inside(L).CurrentFrame.Parent, L.Get(1)))
+	L.Push(explain(L, internals(L).CurrentFrame.Parent, L.Get(1)))
 	return 1
 }
 
 // raisePlain raises the value on top of the stack. Unlike gopher-lua's default panic handler, it does not build a traceback.
 func raisePlain(L *lua.LState) {
-	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: explain(L, inside(L).CurrentFrame, L.Get(-1))})
+	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: explain(L, internals(L).CurrentFrame, L.Get(-1))})
 }
 
 // explain rewrites an error object to match the wording of Lua 5.1. f is the frame that raised the error.
-func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
+func explain(L *lua.LState, f *frameLayout, object lua.LValue) lua.LValue {
 	text, ok := object.(lua.LString)
 	if !ok || f == nil {
 		return object
@@ -238,11 +240,11 @@ func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 			return lua.LString(Of(L).env.qualify(fn, string(text)))
 		}
 	}
-	place := f.place()
+	place := f.position()
 	if len(text) < len(place) || string(text[:len(place)]) != place {
 		return object
 	}
-	fault := compile.Fault{Proto: f.Fn.Proto, PC: f.Pc - 1, Registers: inside(L).Reg.Array[f.LocalBase:]}
+	fault := compile.Fault{Proto: f.Fn.Proto, PC: f.Pc - 1, Registers: internals(L).Reg.Array[f.LocalBase:]}
 	message := fault.Explain(string(text[len(place):]))
 	if vm := Of(L); foundNil.MatchString(message) {
 		if vm.loadNote != "" && loadTimeValue.MatchString(message) {
@@ -260,7 +262,7 @@ var loadTimeValue = regexp.MustCompile(`^attempt to (index|concatenate|perform a
 var foundNil = regexp.MustCompile(`^attempt to .*\b(nil value\)?|with nil|compare nil with .*)$`)
 
 // isCall reports whether a Lua function is suspended in an explicit call, as opposed to a metamethod or an iterator.
-func (f *frameInside) isCall() bool {
+func (f *frameLayout) isCall() bool {
 	op := compile.Decode(f.Fn.Proto.Code[f.Pc-1]).Op
 	return op == lua.OP_CALL || op == lua.OP_TAILCALL
 }

@@ -54,7 +54,7 @@ func Modify[T any](L *lua.LState, p *T) {
 }
 
 // ModifySelf must be called by a Go function that has a state of its own, such as an iterator. The function must have an upvalue.
-func ModifySelf(L *lua.LState) { Modify(L, inside(L).CurrentFrame.Fn) }
+func ModifySelf(L *lua.LState) { Modify(L, internals(L).CurrentFrame.Fn) }
 
 func (vm *VM) modify(at uintptr) {
 	vm.barrier.last = at
@@ -85,7 +85,7 @@ func (vm *VM) Restrict(to model.Reuse, cause string) {
 // position returns the line that is running, preferably outside the bundled modules.
 func (vm *VM) position() (file string, line int) {
 	for L := vm.State.G.CurrentThread; L != nil; L = L.Parent {
-		for f := inside(L).CurrentFrame; f != nil; f = f.Parent {
+		for f := internals(L).CurrentFrame; f != nil; f = f.Parent {
 			if f.Fn.IsG {
 				continue
 			}
@@ -101,7 +101,7 @@ func (vm *VM) position() (file string, line int) {
 // surviveRefusal makes an unchanged VM usable again after `fail`. Everything on its stacks is garbage.
 func (vm *VM) surviveRefusal() {
 	if vm.spent && vm.Unchanged() && vm.meter.err != nil && vm.meter.err.Kind == errs.Refused {
-		in := inside(vm.State)
+		in := internals(vm.State)
 		in.Reg.Top, in.frames().Sp, in.Uvcache = 0, 0, nil
 		in.G.CurrentThread, vm.spent = vm.State, false
 	}

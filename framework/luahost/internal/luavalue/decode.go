@@ -209,7 +209,7 @@ func (d *decoder) plain() ([]byte, bool) {
 
 // key is like text, but does not allocate if a table with the shape of t has received this key before.
 func (d *decoder) key(t *lua.LTable) string {
-	s := d.shapes.of(Inside(t))
+	s := d.shapes.of(Internals(t))
 	if s == nil {
 		return d.text()
 	}

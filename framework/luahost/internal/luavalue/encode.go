@@ -228,7 +228,7 @@ func (e *Encoder) object(t *lua.LTable, first lua.LValue) *Error {
 		return errorf("has the key %s but is marked as an array", KeyText(first))
 	}
 	base := len(e.fields)
-	for _, key := range Inside(t).Keys { // t.Next would look up the position of each key
+	for _, key := range Internals(t).Keys { // t.Next would look up the position of each key
 		value := t.RawGetH(key)
 		if value == lua.LNil {
 			continue

@@ -8,8 +8,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// TableInside mirrors the layout of lua.LTable. Package engine verifies the layout at startup.
-type TableInside struct {
+// TableLayout mirrors the layout of lua.LTable. Package engine verifies the layout at startup.
+type TableLayout struct {
 	Metatable lua.LValue
 	Array     []lua.LValue
 	Dict      map[lua.LValue]lua.LValue
@@ -18,8 +18,8 @@ type TableInside struct {
 	K2i       map[lua.LValue]int
 }
 
-// Inside returns the fields of t.
-func Inside(t *lua.LTable) *TableInside { return (*TableInside)(unsafe.Pointer(t)) }
+// Internals returns the fields of t.
+func Internals(t *lua.LTable) *TableLayout { return (*TableLayout)(unsafe.Pointer(t)) }
 
 const (
 	maxShapes   = 128 // per VM
@@ -53,7 +53,7 @@ type Shape struct {
 func (s *Shape) Size() int { return 160 + len(s.last) + 16*cap(s.keys) + max(256, 48*len(s.keys)) }
 
 // Shape returns the table's shape, or nil if the table does not share its keys.
-func (t *TableInside) Shape() *Shape {
+func (t *TableLayout) Shape() *Shape {
 	n := len(t.Keys)
 	if n == cap(t.Keys) {
 		return nil
@@ -63,7 +63,7 @@ func (t *TableInside) Shape() *Shape {
 }
 
 // Unshare replaces the shared keys of a table with a copy, and returns the number of keys that it copied.
-func (t *TableInside) Unshare() int {
+func (t *TableLayout) Unshare() int {
 	if t.Shape() == nil {
 		return 0
 	}
@@ -73,7 +73,7 @@ func (t *TableInside) Unshare() int {
 
 // Set is like t.RawSetString. The value must not be nil.
 func (all *Shapes) Set(t *lua.LTable, key string, v lua.LValue) {
-	in := Inside(t)
+	in := Internals(t)
 	if in.Strdict == nil {
 		in.Strdict = map[string]lua.LValue{}
 	}
@@ -93,7 +93,7 @@ func (all *Shapes) Set(t *lua.LTable, key string, v lua.LValue) {
 }
 
 // of returns the shape that t's next key extends, or nil if t cannot share its keys.
-func (all *Shapes) of(t *TableInside) *Shape {
+func (all *Shapes) of(t *TableLayout) *Shape {
 	switch {
 	case all == nil:
 		return nil

@@ -138,7 +138,7 @@ func (m *matcher) next(from int) (start, end int, ok bool) {
 			break
 		}
 	}
-	m.settle()
+	m.chargeSteps()
 	return start, end, end >= 0
 }
 
@@ -146,12 +146,12 @@ func (m *matcher) next(from int) (start, end int, ok bool) {
 func (m *matcher) step(n int) {
 	m.steps += n
 	if m.steps >= 64 {
-		m.settle()
+		m.chargeSteps()
 	}
 }
 
 //go:noinline // so that step is inlined
-func (m *matcher) settle() {
+func (m *matcher) chargeSteps() {
 	n := m.steps
 	m.steps = 0
 	engine.Charge(m.L, n)

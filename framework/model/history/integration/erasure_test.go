@@ -102,7 +102,7 @@ function DELETE() state.erase("ada") state.delete("bob") end`))
 			}
 		}
 		call("DELETE")
-		time.Sleep(day - 2*time.Minute)
+		time.Sleep(24*time.Hour - 2*time.Minute)
 		for i, folder := range folders {
 			if erased, deleted := folderContains(t, folder, "secret"), folderContains(t, folder, "only deleted"); erased || !deleted {
 				t.Errorf("station %d: erased value found = %t, deleted value found in the history = %t", i+1, erased, deleted)

@@ -15,7 +15,7 @@ import (
 // These types mirror the layout of gopher-lua structs, because Protected and memory accounting need their unexported fields.
 // The mirrors function verifies the layouts at startup, so an incompatible gopher-lua release fails every test.
 type (
-	threadInside struct {
+	threadLayout struct {
 		G       *lua.Global
 		Parent  *lua.LState
 		Env     *lua.LTable
@@ -24,20 +24,20 @@ type (
 		Options lua.Options
 
 		Stop         int32
-		Reg          *registryInside
+		Reg          *registryLayout
 		Stack        any // a non-empty interface in gopher-lua; see word
 		Alloc        *byte
-		CurrentFrame *frameInside
+		CurrentFrame *frameLayout
 		Wrapped      bool
-		Uvcache      *upvalueInside
+		Uvcache      *upvalueLayout
 		HasErrorFunc bool
 		MainLoop     func(*lua.LState, unsafe.Pointer)
 		Ctx          context.Context
 		CtxCancelFn  context.CancelFunc
 	}
 
-	// registryInside is a thread's value stack.
-	registryInside struct {
+	// registryLayout is a thread's value stack.
+	registryLayout struct {
 		Array   []lua.LValue
 		Top     int
 		GrowBy  int
@@ -46,16 +46,16 @@ type (
 		Handler any // the owning thread; see word
 	}
 
-	// stackInside is a thread's call stack.
-	stackInside struct {
-		Array []frameInside
+	// stackLayout is a thread's call stack.
+	stackLayout struct {
+		Array []frameLayout
 		Sp    int
 	}
 
-	frameInside struct {
+	frameLayout struct {
 		Idx        int
 		Fn         *lua.LFunction
-		Parent     *frameInside
+		Parent     *frameLayout
 		Pc         int
 		Base       int
 		LocalBase  int
@@ -65,38 +65,38 @@ type (
 		TailCall   int
 	}
 
-	upvalueInside struct {
-		Next   *upvalueInside
-		Reg    *registryInside
+	upvalueLayout struct {
+		Next   *upvalueLayout
+		Reg    *registryLayout
 		Index  int
 		Value  lua.LValue
 		Closed bool
 	}
 )
 
-func inside(L *lua.LState) *threadInside { return (*threadInside)(unsafe.Pointer(L)) }
+func internals(L *lua.LState) *threadLayout { return (*threadLayout)(unsafe.Pointer(L)) }
 
 // word returns the data pointer of an empty or non-empty interface. For an LValue that holds a number or string, the result
 // points to the boxed value.
 func word[T any](i *T) unsafe.Pointer { return (*[2]unsafe.Pointer)(unsafe.Pointer(i))[1] }
 
-func (t *threadInside) frames() *stackInside { return (*stackInside)(word(&t.Stack)) }
+func (t *threadLayout) frames() *stackLayout { return (*stackLayout)(word(&t.Stack)) }
 
 // thread returns the thread that owns the registry.
-func (r *registryInside) thread() *lua.LState { return (*lua.LState)(word(&r.Handler)) }
+func (r *registryLayout) thread() *lua.LState { return (*lua.LState)(word(&r.Handler)) }
 
 // register returns register n of the running function.
-func (t *threadInside) register(n int) lua.LValue { return t.Reg.Array[t.CurrentFrame.LocalBase+n] }
+func (t *threadLayout) register(n int) lua.LValue { return t.Reg.Array[t.CurrentFrame.LocalBase+n] }
 
 // setRegister stores the result of an instruction in register n.
-func (t *threadInside) setRegister(n int, v lua.LValue) {
+func (t *threadLayout) setRegister(n int, v lua.LValue) {
 	at := t.CurrentFrame.LocalBase + n
 	t.Reg.Array[at] = v
 	t.Reg.Top = max(t.Reg.Top, at+1)
 }
 
 // operand returns the register or constant that operand n refers to.
-func (t *threadInside) operand(n int) lua.LValue {
+func (t *threadLayout) operand(n int) lua.LValue {
 	if n&0x100 != 0 {
 		return t.CurrentFrame.Fn.Proto.Constants[n&0xff]
 	}
@@ -107,12 +107,12 @@ var _ = func() struct{} {
 	L := lua.NewState(lua.Options{SkipOpenLibs: true, CallStackSize: MaxCallDepth})
 	defer L.Close()
 	thread := reflect.ValueOf(L).Elem()
-	mirrors(thread.Type(), reflect.TypeFor[threadInside]())
-	mirrors(thread.FieldByName("reg").Type().Elem(), reflect.TypeFor[registryInside]())
-	mirrors(thread.FieldByName("currentFrame").Type().Elem(), reflect.TypeFor[frameInside]())
-	mirrors(thread.FieldByName("stack").Elem().Type().Elem(), reflect.TypeFor[stackInside]())
-	mirrors(reflect.TypeFor[lua.Upvalue](), reflect.TypeFor[upvalueInside]())
-	mirrors(reflect.TypeFor[lua.LTable](), reflect.TypeFor[luavalue.TableInside]())
+	mirrors(thread.Type(), reflect.TypeFor[threadLayout]())
+	mirrors(thread.FieldByName("reg").Type().Elem(), reflect.TypeFor[registryLayout]())
+	mirrors(thread.FieldByName("currentFrame").Type().Elem(), reflect.TypeFor[frameLayout]())
+	mirrors(thread.FieldByName("stack").Elem().Type().Elem(), reflect.TypeFor[stackLayout]())
+	mirrors(reflect.TypeFor[lua.Upvalue](), reflect.TypeFor[upvalueLayout]())
+	mirrors(reflect.TypeFor[lua.LTable](), reflect.TypeFor[luavalue.TableLayout]())
 	return struct{}{}
 }()
 

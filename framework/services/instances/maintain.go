@@ -18,9 +18,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Settle does the work that instance.Due announces: it deletes an expired instance, updates the instance's row in the index, and deletes a
-// deleted tenant's mounted instances. It reports whether there was any work. While the script is out of service, nothing expires.
-func (m *Manager) Settle(ctx context.Context, name id.Object) (worked bool, err error) {
+// Maintain does the work that instance.Due announces: it deletes an expired instance, updates the instance's row in the index, and deletes
+// a deleted tenant's mounted instances. It reports whether there was any work. While the script is out of service, nothing expires.
+func (m *Manager) Maintain(ctx context.Context, name id.Object) (worked bool, err error) {
 	if p, err := m.Policy(name.Script()); p == nil {
 		return false, err
 	}
@@ -34,8 +34,8 @@ func (m *Manager) Settle(ctx context.Context, name id.Object) (worked bool, err 
 	if err != nil {
 		return false, err
 	}
-	settled, err := m.SettleMarks(ctx, name)
-	return worked || settled, err
+	processed, err := m.ProcessMarks(ctx, name)
+	return worked || processed, err
 }
 
 // expire deletes an instance whose time has come, or postpones that if the instance is in use. It reports whether it did either, or has
@@ -67,13 +67,13 @@ func (m *Manager) expire(tx kernel.Tx, name id.Object) bool {
 	return true
 }
 
-// SettleMarks does the work that an instance's marks call for, and then removes the marks. It reports whether there were any.
-func (m *Manager) SettleMarks(ctx context.Context, name id.Object) (worked bool, err error) {
-	return m.at.settle(ctx, name, none{})
+// ProcessMarks does the work that an instance's marks call for, and then removes the marks. It reports whether there were any.
+func (m *Manager) ProcessMarks(ctx context.Context, name id.Object) (worked bool, err error) {
+	return m.at.processMarks(ctx, name, none{})
 }
 
-func (m *Manager) settleHere(ctx context.Context, name id.Object, _ none) (worked bool, err error) {
-	unlock, err := m.settling.Lock(ctx, name) // otherwise a slow cleanup could delete the mounted instances of the next tenant
+func (m *Manager) processMarksHere(ctx context.Context, name id.Object, _ none) (worked bool, err error) {
+	unlock, err := m.processing.Lock(ctx, name) // otherwise a slow cleanup could delete the mounted instances of the next tenant
 	if err != nil {
 		return false, err
 	}
