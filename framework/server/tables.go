@@ -47,6 +47,5 @@ func (s *Server) createTokens() part {
 		table = s.config.node.Registry.Tokens()
 	}
 	s.Tokens = token.NewManager(table)
-	s.Instances.TokenNaming = s.Tokens.Naming
 	return part{load: func(ctx context.Context) error { return s.loadTable(ctx, "tokens", local, table) }}
 }

@@ -43,7 +43,7 @@ type Options struct {
 
 	// Instances, if not nil, is told about the scripts that may have instances, and checks their versions.
 	Instances *instances.Manager
-	// Migrations and Jobs provide the data that the guard compares scripts with. Both must be set before Open is called.
+	// Migrations and Jobs provide the data that the guard compares scripts with.
 	Migrations *migrate.Runner
 	Jobs       *scheduler.Admin
 

@@ -161,9 +161,7 @@ func (m *Manager) releaseUnlessGranted(tx kernel.Tx, name id.Object) (token stri
 	if !isTaken(tx) {
 		return ""
 	}
-	if m.TokenNaming != nil {
-		token = m.TokenNaming(name)
-	}
+	token = m.TokenNaming(name)
 	if token == "" {
 		tx.SetReserved(keyspace.Retired, instance.Retirement{Until: m.Kernel.Now().UTC()}.Value())
 	}

@@ -10,21 +10,6 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Connect makes the Manager work in a cluster. If spread is set, the storage is shared, and each instance has its own home. Otherwise, an
-// instance runs at its script's home. The stations function lists all stations, including this one. Call Connect before any other method.
-func (m *Manager) Connect(peers *rpc.Endpoint, stations func() []id.Station, spread bool) {
-	m.stations, m.spread = stations, spread
-	m.at = newRoutes(m, peers)
-}
-
-// elsewhere is like Options.Elsewhere, but also works on a standalone station.
-func (m *Manager) elsewhere(object id.Object) id.Station {
-	if m.Elsewhere == nil {
-		return ""
-	}
-	return m.Elsewhere(object)
-}
-
 type none = struct{}
 
 // routes lists the work that may have to run on another station. Where it never has to, a route is a plain function call.
@@ -58,7 +43,7 @@ type routes struct {
 
 func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 	var shards, replicas *rpc.Endpoint = nil, peers
-	if m.spread {
+	if m.Shared {
 		shards, replicas = peers, nil
 	}
 	return routes{
@@ -120,7 +105,7 @@ func registerRead[Q, A any](e *rpc.Endpoint, path string, read func(context.Cont
 	}
 }
 
-// awaitReplica calls Options.AwaitReplica if there is one.
+// awaitReplica calls Dependencies.AwaitReplica if there is one.
 func (m *Manager) awaitReplica(ctx context.Context, object id.Object) error {
 	if m.AwaitReplica == nil {
 		return nil

@@ -15,6 +15,8 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/objectlock"
 	"github.com/dbbasic/station/framework/internal/perclient"
+	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/wiring"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -34,29 +36,50 @@ type Options struct {
 	Store Store // this station's storage; see Directory
 	Log   *slog.Logger
 	Rate  int // the number of instances that one visitor address may create per hour
+}
 
-	// Elsewhere returns an object's home, or "" if that is this station. It is nil on a standalone station. Like AwaitReplica, it can be
-	// set until any method is called.
+// Dependencies holds the parts that are created after the Manager, because they need it. See Attach.
+type Dependencies struct {
+	Kernel *kernel.Dispatcher
+	// CheckHosts returns an error if a new tenant would not be served under its script's wildcards.
+	CheckHosts func(ctx context.Context, tenant id.Object, wildcards []string) error
+	// TokenNaming is token.Manager.Naming.
+	TokenNaming func(tenant id.Object) string
+	// AwaitBackups is backup.Manager.AwaitCuts.
+	AwaitBackups func(ctx context.Context, from, to id.Object) error
+	// Elsewhere returns an object's home, or "" if that is this station.
 	Elsewhere func(object id.Object) id.Station
-	// AwaitReplica is nil unless each station has its own storage. It waits, for a limited time, until another station has stored an
-	// object's commits.
-	AwaitReplica func(ctx context.Context, object id.Object) error
+	// Stations lists all stations, including this one.
+	Stations func() []id.Station
+
+	// Peers is nil on a standalone station.
+	Peers *rpc.Endpoint `wiring:"optional"`
+	// Shared means that the stations share their storage, and that each instance has its own home. Otherwise, an instance runs at its
+	// script's home.
+	Shared bool
+	// AwaitReplica waits, for a limited time, until another station has stored an object's commits. It is required if the peers have
+	// their own storage, and nil otherwise.
+	AwaitReplica func(ctx context.Context, object id.Object) error `wiring:"optional"`
+}
+
+// Isolated returns the Dependencies for a kernel without sites, tokens, backups or peers, such as that of a script test.
+func Isolated(k *kernel.Dispatcher) Dependencies {
+	return Dependencies{
+		Kernel:       k,
+		CheckHosts:   func(context.Context, id.Object, []string) error { return nil },
+		TokenNaming:  func(id.Object) string { return "" },
+		AwaitBackups: func(context.Context, id.Object, id.Object) error { return nil },
+		Elsewhere:    func(id.Object) id.Station { return "" },
+		Stations:     func() []id.Station { return []id.Station{k.Station} },
+	}
 }
 
 // Manager is the station's kernel.Instances. It is safe for concurrent use.
 type Manager struct {
 	Options
-	// Kernel must be set before any method is called. It is not in Options, because the Manager must exist before the kernel.
-	Kernel *kernel.Dispatcher
-	// CheckHosts returns an error if a new tenant would not be served under its script's wildcards. It must be set like Kernel.
-	CheckHosts func(ctx context.Context, tenant id.Object, wildcards []string) error
-	// TokenNaming is token.Manager.Naming, and AwaitBackups is backup.Manager.AwaitCuts. They are nil in script tests.
-	TokenNaming  func(tenant id.Object) string
-	AwaitBackups func(ctx context.Context, from, to id.Object) error
+	Dependencies
 
 	at                   routes
-	stations             func() []id.Station // see Connect; nil on a standalone station
-	spread               bool
 	visitors             perclient.Table[netip.Addr, *rate.Limiter]
 	processing, indexing objectlock.Table // see processMarksHere and reindex
 
@@ -84,8 +107,17 @@ func New(o Options) *Manager {
 	m := &Manager{Options: o, scripts: map[id.Object]*script{}, quotas: map[id.Object]*quota{}}
 	m.copies = map[id.Object]*logCopies{}
 	m.visitors = perclient.New[netip.Addr](maxVisitors, func() *rate.Limiter { return perHour(m.Rate) })
-	m.at = newRoutes(m, nil)
 	return m
+}
+
+// Attach completes the Manager. Call it once, before any method other than Directory. It panics if a required dependency is missing.
+func (m *Manager) Attach(d Dependencies) {
+	wiring.Require(d)
+	if d.Peers != nil && !d.Shared && d.AwaitReplica == nil {
+		panic("instances.Dependencies.AwaitReplica is not set")
+	}
+	m.Dependencies = d
+	m.at = newRoutes(m, d.Peers)
 }
 
 // Start applies the scripts' changes to their instances and repairs their indexes in the background, until ctx ends or stop is called.
@@ -127,7 +159,7 @@ func (m *Manager) replace(name id.Object, source kernel.Source, recheck bool) {
 	s := &script{source: source, cancel: func() {}}
 	s.recheck.Store(recheck || previous != nil && previous.recheck.Load())
 	m.scripts[name] = s
-	if m.running == nil || m.running.Err() != nil || m.elsewhere(name) != "" {
+	if m.running == nil || m.running.Err() != nil || m.Elsewhere(name) != "" {
 		return
 	}
 	ctx, cancel := context.WithCancel(m.running)

@@ -164,7 +164,7 @@ func (m *Manager) repairLoop(ctx context.Context) {
 
 // repairIndex stores the marked rows of a script's index, until one does not fit.
 func (m *Manager) repairIndex(ctx context.Context, script id.Object) error {
-	for tried := id.Object(""); m.elsewhere(script) == ""; {
+	for tried := id.Object(""); m.Elsewhere(script) == ""; {
 		name, err := m.unindexed(ctx, script)
 		if err != nil || name == "" || name == tried {
 			return err
@@ -249,10 +249,9 @@ func (m *Manager) unmount(ctx context.Context, _ id.Object, t mount) error {
 	g.SetLimit(visitors)
 	for _, name := range slices.Compact(names) {
 		g.Go(func() error {
-			if m.AwaitBackups != nil { // a backup that has the tenant must also have its instances
-				if err := m.AwaitBackups(ctx, t.Tenant, name); err != nil {
-					return err
-				}
+			// A backup that has the tenant must also have its instances.
+			if err := m.AwaitBackups(ctx, t.Tenant, name); err != nil {
+				return err
 			}
 			return m.at.erase(ctx, name, instance.Selector(t.Tenant))
 		})

@@ -55,7 +55,7 @@ type reservation struct {
 // reserveAtHome is like reserve, but uses the quota at the script's home. The reservation is a request that stays open until done.
 func (m *Manager) reserveAtHome(ctx context.Context, r reservation) (done func(), err error) {
 	script := r.Name.Script()
-	if !m.spread {
+	if !m.Shared {
 		q := m.quotaOf(script)
 		return func() { q.creations.Release(1) }, m.reserve(ctx, q, r)
 	}
@@ -111,7 +111,7 @@ func (m *Manager) upgradeAtHome(ctx context.Context, name id.Object, r upgradeRe
 	for {
 		err := m.at.upgrade(ctx, name, r)
 		outage := errs.Is(err, errs.Unknown) || errs.Is(err, errs.Unavailable) && errs.From(err).Code != model.OutOfService
-		waits := outage && (errs.From(err).Code == model.Restoring || m.spread && time.Now().Before(deadline))
+		waits := outage && (errs.From(err).Code == model.Restoring || m.Shared && time.Now().Before(deadline))
 		if !waits || !timeutil.Sleep(ctx, time.Second) {
 			return err
 		}
@@ -128,7 +128,7 @@ func (m *Manager) canApply(script id.Object, r upgradeRequest) bool {
 
 // upgradeHere calls upgradeInstance once this station runs the version that the script's home is applying.
 func (m *Manager) upgradeHere(ctx context.Context, name id.Object, r upgradeRequest) error {
-	for began := time.Now(); m.spread && !m.canApply(name.Script(), r); {
+	for began := time.Now(); m.Shared && !m.canApply(name.Script(), r); {
 		if time.Since(began) > time.Second || !timeutil.Sleep(ctx, 10*time.Millisecond) {
 			return errs.New(errs.Unavailable, "", "Station %q runs another version of the script.", m.Kernel.Station)
 		}
@@ -138,11 +138,11 @@ func (m *Manager) upgradeHere(ctx context.Context, name id.Object, r upgradeRequ
 
 // loaded returns a tenant's instances of one script that have a mailbox on any station.
 func (m *Manager) loaded(ctx context.Context, t mount) ([]id.Object, error) {
-	if !m.spread {
+	if !m.Shared {
 		return m.loadedHere(ctx, "", t)
 	}
 	var all []id.Object
-	for _, station := range m.stations() {
+	for _, station := range m.Stations() {
 		some, err := m.at.loaded(ctx, station, t)
 		if err != nil {
 			return nil, err

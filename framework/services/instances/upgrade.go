@@ -184,7 +184,7 @@ func (m *Manager) upgradeLoop(ctx context.Context, script id.Object, s *script) 
 			err = m.upgrade(ctx, script, s, p, &u)
 		}
 		switch {
-		case err == nil && u.Finished(), m.elsewhere(script) != "":
+		case err == nil && u.Finished(), m.Elsewhere(script) != "":
 			return
 		case err != nil && ctx.Err() == nil && !errs.Is(err, errs.Source): // the script's calls report a script that does not load
 			m.Log.Warn("cannot update a script's instances; retrying", "object", script, "error", err)

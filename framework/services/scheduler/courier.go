@@ -33,18 +33,19 @@ type Courier struct {
 		ApplyDeletion(ctx context.Context, name id.Object, value []byte) error
 		Retirement(ctx context.Context, name id.Object) (instance.Retirement, error)
 	}
-	// AwaitReplica waits, for a limited time, until another station has stored an object's commits. It is nil on a standalone station.
-	AwaitReplica func(ctx context.Context, object id.Object) error
 	// AwaitBackups, if not nil, waits until the running backups allow one object's state to affect another. It fails only if ctx ends.
 	AwaitBackups func(ctx context.Context, from, to id.Object) error
 
-	home    func(id.Object) id.Station // nil on a standalone station
-	applyAt rpc.Func[id.Station, *batch, outcome]
+	// These fields are nil on a standalone station; see Connect.
+	home         func(id.Object) id.Station
+	awaitReplica func(context.Context, id.Object) error
+	applyAt      rpc.Func[id.Station, *batch, outcome]
 }
 
-// Connect makes the Courier work in a cluster. The home function returns an object's home, or "" while it has none.
-func (c *Courier) Connect(peers *rpc.Endpoint, home func(id.Object) id.Station) {
-	c.home = home
+// Connect makes the Courier work in a cluster. The home function returns an object's home, or "" while it has none. The awaitReplica
+// function waits, for a limited time, until another station has stored an object's commits.
+func (c *Courier) Connect(peers *rpc.Endpoint, home func(id.Object) id.Station, awaitReplica func(context.Context, id.Object) error) {
+	c.home, c.awaitReplica = home, awaitReplica
 	c.applyAt = rpc.Register(peers, "/messages/apply", func(ctx context.Context, _ id.Station, b *batch) (outcome, error) {
 		return c.apply(ctx, b), nil
 	})
@@ -90,7 +91,7 @@ func (c *Courier) deliver(ctx context.Context, b *batch) outcome {
 		return c.apply(ctx, b)
 	}
 	// Otherwise, a failover could lose the sender's transaction after its message has been applied.
-	if err := c.AwaitReplica(ctx, b.Sender); err != nil {
+	if err := c.awaitReplica(ctx, b.Sender); err != nil {
 		return failure(err)
 	}
 	home := c.home(b.Receiver)
@@ -126,7 +127,7 @@ func (c *Courier) apply(ctx context.Context, b *batch) (result outcome) {
 	}
 	if result.Applied > 0 && c.home != nil {
 		// Otherwise, a failover could lose the effect of a message that the sender has already removed.
-		if err := c.AwaitReplica(ctx, b.Receiver); err != nil {
+		if err := c.awaitReplica(ctx, b.Receiver); err != nil {
 			return failure(err)
 		}
 	}

@@ -55,7 +55,7 @@ func (l *LongRequest) send(ctx context.Context) {
 
 // pump sends the request and applies its stream in batches. If it returns an error, it has closed the connection.
 func (l *LongRequest) pump(ctx context.Context) (response outgoing.Response, err error) {
-	if await := l.s.Courier.AwaitReplica; await != nil { // otherwise, a failover could lose the stand-in and repeat the request
+	if await := l.s.Courier.awaitReplica; await != nil { // otherwise, a failover could lose the stand-in and repeat the request
 		if err := await(ctx, l.object); err != nil {
 			return l.Job.ErrorResponse("the request was not sent: " + errs.From(err).Text()), nil
 		}

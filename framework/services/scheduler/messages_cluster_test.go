@@ -26,6 +26,12 @@ import (
 // each batch, and handle passes the batch on.
 func (n *network) joinCluster(intercept func(ctx context.Context, request []byte, handle func() error) error) {
 	home := func(id.Object) id.Station { return "s2" }
+	awaitReplica := func(_ context.Context, object id.Object) error {
+		if n.lagging.Load() == object {
+			return errs.New(errs.Unavailable, "", "No replica.")
+		}
+		return nil
+	}
 	transport := func(w http.ResponseWriter, r *http.Request, to id.Station) error {
 		request, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -35,7 +41,7 @@ func (n *network) joinCluster(intercept func(ctx context.Context, request []byte
 		err = intercept(r.Context(), request, func() error {
 			peer, courier := rpc.New(to, nil), n.courier
 			courier.Kernel = n.run.dispatch
-			courier.Connect(peer, home)
+			courier.Connect(peer, home, awaitReplica)
 			recorded := httptest.NewRecorder()
 			peer.Serve(recorded, httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.Path, bytes.NewReader(request)), "s1")
 			response.Store(recorded.Body)
@@ -46,8 +52,7 @@ func (n *network) joinCluster(intercept func(ctx context.Context, request []byte
 		}
 		return err
 	}
-	n.courier.Connect(rpc.New("s1", transport), home)
-	n.courier.AwaitReplica = func(context.Context, id.Object) error { return nil }
+	n.courier.Connect(rpc.New("s1", transport), home, awaitReplica)
 }
 
 // https://github.com/Particular/docs.particular.net/pull/3552
@@ -92,25 +97,18 @@ func TestPeerNeverResponds(t *testing.T) {
 // TestDeliveryAwaitsReplicas checks that a message is applied only after its commit is replicated, and removed only after its effect is.
 func TestDeliveryAwaitsReplicas(t *testing.T) {
 	withNetwork(t, func(t *testing.T, n *network) {
-		var lagging atomic.Value
 		n.joinCluster(func(_ context.Context, _ []byte, handle func() error) error { return handle() })
-		n.courier.AwaitReplica = func(_ context.Context, object id.Object) error {
-			if lagging.Load() == object {
-				return errs.New(errs.Unavailable, "", "No replica.")
-			}
-			return nil
-		}
-		lagging.Store(id.Object("a"))
+		n.lagging.Store(id.Object("a"))
 		n.boot()
 		n.send("a", "b", "note", 1, 2)
 		time.Sleep(time.Minute)
 		n.expect("b", "a", "")
-		lagging.Store(id.Object("b"))
+		n.lagging.Store(id.Object("b"))
 		time.Sleep(time.Minute)
 		if left := n.rows("a", keyspace.Outbox); len(left) != 2 {
 			t.Errorf("%d messages are left, want 2", len(left))
 		}
-		lagging.Store(id.Object(""))
+		n.lagging.Store(id.Object(""))
 		time.Sleep(time.Hour)
 		n.expect("b", "a", "1 2 ")
 		n.expectEmpty("a")

@@ -44,6 +44,7 @@ type network struct {
 	// before, if not nil, runs at the start of each call that applies a message. Set it before sending.
 	before   func(receiver id.Object, n int)
 	attempts atomic.Int64 // calls that ran a message's function
+	lagging  atomic.Value // the id.Object whose commits reach no replica; see joinCluster
 }
 
 // withNetwork runs a test in simulated time. The test calls boot once it has configured the network.

@@ -3,7 +3,6 @@ package scheduler_test
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -99,17 +98,15 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 		return nil
 	}
 	store := kerneltest.Open(t, memory, station)
-	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
+	s := scheduler.New(scheduler.Options{})
 	d := kerneltest.Start(t, kernel.Options{Station: station, Store: store, Peers: w, Jobs: s, Outgoing: w})
 	w.dispatchers[station] = d
 	for _, object := range objects {
 		d.Serve(object, kernel.Source{Version: 1, Program: program})
 	}
+	s.Attach(dependencies(d, store))
 	var running sync.WaitGroup
-	running.Go(func() {
-		isHome := func(id.Object) bool { return true }
-		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: isHome, Log: log})
-	})
+	running.Go(func() { s.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 }
 

@@ -312,18 +312,19 @@ func TestWorkArrivesDuringEmptyCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMachine(t).start()
 		defer r.stop()
-		s := scheduler.New()
-		s.NoJobs = true
+		s := scheduler.New(scheduler.Options{NoJobs: true})
 		var checks atomic.Int64
-		maintain := func(_ context.Context, instance id.Object) (bool, error) {
+		with := dependencies(r.dispatch, r)
+		with.MaintainInstance = func(_ context.Context, instance id.Object) (bool, error) {
 			checks.Add(1)
 			s.Due(instance, storage.DueNow)
 			return false, nil
 		}
+		s.Attach(with)
 		s.Wake("room:a")
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
-		s.Run(ctx, scheduler.Options{Store: r, IsHome: r.isHome, MaintainInstance: maintain, Log: r.dispatch.Log})
+		s.Run(ctx)
 		if n := checks.Load(); n != 2 {
 			t.Errorf("the instance was checked %d times, want 2", n)
 		}

@@ -29,7 +29,7 @@ func (*slowStore) Due(context.Context, storage.DueQuery) ([]storage.ObjectInfo, 
 func TestProblemsAfterHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowStore{}
-		a := &Admin{Store: s, Scheduler: New()}
+		a := &Admin{Store: s, Scheduler: New(Options{})}
 		for range 2 {
 			if _, err := a.Problems(t.Context()); err != nil {
 				t.Fatal(err)

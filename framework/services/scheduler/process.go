@@ -25,7 +25,7 @@ const (
 	later                             // some jobs cannot run now
 	held                              // some jobs wait for a slot; see share
 	stuck                             // no job could run
-	maintenanceFailed                 // Options.MaintainInstance failed
+	maintenanceFailed                 // MaintainInstance failed
 	away                              // this station is not the object's home, or cannot confirm that it is
 )
 

@@ -14,7 +14,7 @@ import (
 // TestRuns checks that each object keeps its recent runs, and that the oldest runs are dropped when the total size exceeds the
 // limit.
 func TestRuns(t *testing.T) {
-	s := New()
+	s := New(Options{})
 	run := func(object id.Object, n int, why string) {
 		j := jobs.Job{Name: fmt.Sprint(n), ID: fmt.Sprint(n), Due: time.Now()}
 		s.runs.finish(s.runs.start(object, &j, "r", false), true, errs.New(errs.Script, "", "%s", why))

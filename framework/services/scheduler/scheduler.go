@@ -17,6 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/internal/wiring"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/id"
@@ -47,39 +48,46 @@ const (
 	horizon = 20 * time.Minute
 )
 
-// Options configures a Scheduler. All fields are required.
+// Store is the part of storage that a Scheduler reads.
+type Store interface {
+	Due(ctx context.Context, q storage.DueQuery) ([]storage.ObjectInfo, error)
+	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
+}
+
+// Options configures a Scheduler. All fields are optional.
 type Options struct {
+	// Owns limits the alarms to the objects for which it returns true. Call Moved when its results have changed.
+	Owns func(id.Object) bool
+	// NoJobs limits the scheduler to calling MaintainInstance for instances with marks, so that indexes stay up to date.
+	NoJobs bool
+	// RunningJobsFile is the file that records the running jobs, so that a job that repeatedly kills the station can be marked as failed.
+	RunningJobsFile string
+	// Grace is how long in-flight requests and emails are allowed to continue after the scheduler is stopped.
+	Grace time.Duration
+	// Unthrottled removes the pause between batches of messages.
+	Unthrottled bool
+	// Simulate takes over each long request, so that a script test can deliver it in simulated time.
+	Simulate func(*LongRequest)
+}
+
+// Dependencies holds what a Scheduler needs to run jobs. It is separate from Options because the kernel needs the Scheduler first.
+// All fields are required.
+type Dependencies struct {
 	Queue
-	Store interface {
-		Due(ctx context.Context, q storage.DueQuery) ([]storage.ObjectInfo, error)
-		ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
-	}
+	Store Store
 	// IsHome reports whether this station currently runs an object's jobs.
 	IsHome func(object id.Object) bool
 	// MaintainInstance does an instance's due work other than jobs, and reports whether there was any.
 	MaintainInstance func(ctx context.Context, instance id.Object) (worked bool, err error)
-	// RunningJobsFile, if not empty, is the file that records the running jobs, so that a job that repeatedly kills the
-	// station can be marked as failed.
-	RunningJobsFile string
-	Outgoing        Sender
-	Courier         *Courier
-	Log             *slog.Logger
-	// Grace is how long in-flight requests and emails are allowed to continue after the scheduler is stopped.
-	Grace time.Duration
+	Outgoing         Sender
+	Courier          *Courier
+	Log              *slog.Logger
 }
 
 // Scheduler tracks when objects are due. Its alarms are only hints: the jobs in storage are authoritative.
 type Scheduler struct {
 	Options
-	// Owns, if not nil, limits the alarms to the objects for which it returns true. Set it before any method is called, and call Moved
-	// when its results have changed.
-	Owns func(id.Object) bool
-	// NoJobs limits the scheduler to calling MaintainInstance for instances with marks, so that indexes stay up to date. Set it like Owns.
-	NoJobs bool
-	// Unthrottled removes the pause between batches of messages. Set it like Owns.
-	Unthrottled bool
-	// Simulate, if not nil, takes over each long request, so that a script test can deliver it in simulated time. Set it like Owns.
-	Simulate func(*LongRequest)
+	Dependencies
 
 	mu         sync.Mutex
 	objects    map[id.Object]*alarm // objects that have a due time
@@ -128,8 +136,9 @@ func earlier(a, b *alarm) bool {
 }
 
 // New returns a Scheduler that records due times. It runs no jobs until Run is called.
-func New() *Scheduler {
+func New(o Options) *Scheduler {
 	s := &Scheduler{
+		Options:  o,
 		objects:  map[id.Object]*alarm{},
 		order:    btree.NewBTreeG(earlier),
 		changed:  make(chan struct{}, 1),
@@ -144,6 +153,12 @@ func New() *Scheduler {
 	s.sendSlots = newShare(maxSends, s.Wake)
 	s.longSlots = newShare(maxLong, s.Wake)
 	return s
+}
+
+// Attach completes the Scheduler. Call it once, before any job runs. It panics if a dependency is missing.
+func (s *Scheduler) Attach(d Dependencies) {
+	wiring.Require(d)
+	s.Dependencies = d
 }
 
 var _ kernel.Jobs = (*Scheduler)(nil)
@@ -218,11 +233,10 @@ func (s *Scheduler) next() (a *alarm, wait time.Duration) {
 }
 
 // Run runs due jobs until ctx ends, and returns once no job is running.
-func (s *Scheduler) Run(ctx context.Context, o Options) {
-	s.Options = o
+func (s *Scheduler) Run(ctx context.Context) {
 	defer s.runningLog.close() //nolint:errcheck // the file's content is no longer needed
 	defer s.running.Wait()
-	if err := s.runningLog.open(o.RunningJobsFile); err != nil {
+	if err := s.runningLog.open(s.RunningJobsFile); err != nil {
 		s.Log.Error("cannot track running jobs; a job that crashes the station will be retried indefinitely", "error", err)
 	}
 	s.running.Go(func() { s.listLoop(ctx) })

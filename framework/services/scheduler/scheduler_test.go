@@ -68,6 +68,19 @@ func newMachine(t *testing.T) *machine {
 	}
 }
 
+// dependencies returns those of a standalone station that has no instances, and whose jobs send no requests or emails.
+func dependencies(d *kernel.Dispatcher, store storage.Storage) scheduler.Dependencies {
+	return scheduler.Dependencies{
+		Queue:            scheduler.Queue{Kernel: d},
+		Store:            store,
+		IsHome:           func(id.Object) bool { return true },
+		MaintainInstance: func(context.Context, id.Object) (bool, error) { panic("this test has no instances") },
+		Outgoing:         struct{ scheduler.Sender }{},
+		Courier:          &scheduler.Courier{Kernel: d},
+		Log:              d.Log,
+	}
+}
+
 // start starts a station that serves the given objects.
 func (m *machine) start(objects ...id.Object) *run {
 	r := &run{machine: m, Storage: m.disk.New(), loaded: map[id.Object]int{}}
@@ -75,12 +88,14 @@ func (m *machine) start(objects ...id.Object) *run {
 	if err := r.Configure(m.t.Context(), plugin.Config{Station: "s1", DataDir: "data"}); err != nil {
 		m.t.Fatal(err)
 	}
-	s := scheduler.New()
-	s.Owns = func(id.Object) bool { return !m.departed.Load() }
+	s := scheduler.New(scheduler.Options{Owns: func(id.Object) bool { return !m.departed.Load() }, RunningJobsFile: m.runningFile})
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
 	r.dispatch = kerneltest.New(m.t, kernel.Options{Store: r, Log: log, Limits: m.limits, Clock: hlc.NewClock(time.Now, 0), Jobs: s})
 	queue, courier := scheduler.Queue{Kernel: r.dispatch}, m.courier
 	courier.Kernel = r.dispatch
+	with := dependencies(r.dispatch, r)
+	with.Courier, with.IsHome = &courier, m.isHome
+	s.Attach(with)
 	r.admin = &scheduler.Admin{
 		Queue: queue, Scheduler: s, Store: r,
 		InService: func(id.Object) error { return nil },
@@ -97,9 +112,7 @@ func (m *machine) start(objects ...id.Object) *run {
 		var measuring sync.WaitGroup
 		defer measuring.Wait()
 		measuring.Go(func() { r.admin.MeasureDelays(ctx, log) })
-		s.Run(ctx, scheduler.Options{
-			Queue: queue, Courier: &courier, Store: r, IsHome: m.isHome, RunningJobsFile: m.runningFile, Log: log,
-		})
+		s.Run(ctx)
 	}()
 	r.stop = func() {
 		cancel()

@@ -3,7 +3,6 @@ package scheduler_test
 import (
 	"context"
 	"encoding/json"
-	"log/slog"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -16,7 +15,6 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -76,7 +74,7 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 256<<10, 1<<20 // small enough for tests to reach
 	store := kerneltest.Open(t, storagetest.NewMemory(), "s1")
-	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
+	s := scheduler.New(scheduler.Options{RunningJobsFile: filepath.Join(t.TempDir(), "running"), Grace: time.Second})
 	d := kerneltest.Start(t, kernel.Options{Store: store, Limits: limits, Jobs: s, Outgoing: sender})
 	p, err := luahost.Compile([]byte(source))
 	if err != nil {
@@ -85,20 +83,14 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	p.Settings.Outgoing = outgoing.Settings{SMTP: "smtp://example.com", MailRate: 100}
 	served := kernel.Source{Version: 1, Program: kerneltest.Program{Lua: p}}
 	d.Serve("a", served)
+	with := dependencies(d, store)
+	with.Outgoing = sender
+	s.Attach(with)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.Run(ctx, scheduler.Options{
-			Queue:           scheduler.Queue{Kernel: d},
-			Store:           store,
-			IsHome:          func(id.Object) bool { return true },
-			Outgoing:        sender,
-			Courier:         &scheduler.Courier{Kernel: d},
-			RunningJobsFile: filepath.Join(t.TempDir(), "running"),
-			Log:             log,
-			Grace:           time.Second,
-		})
+		s.Run(ctx)
 	}()
 	stop := func() {
 		cancel()

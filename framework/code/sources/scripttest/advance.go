@@ -46,14 +46,16 @@ func (s *station) Advance(d time.Duration) error {
 
 // runJobs moves the clock from one due time to the next, and has a scheduler do the work that is due.
 func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error {
-	mock, jobs := &sender{station: s}, scheduler.New()
-	jobs.Unthrottled = true
-	jobs.Simulate = func(l *scheduler.LongRequest) { s.openStream(l, mock.Do(ctx, l.Request)) }
-	jobs.Options = scheduler.Options{
+	mock := &sender{station: s}
+	jobs := scheduler.New(scheduler.Options{
+		Unthrottled: true,
+		Simulate:    func(l *scheduler.LongRequest) { s.openStream(l, mock.Do(ctx, l.Request)) },
+	})
+	jobs.Attach(scheduler.Dependencies{
 		Queue: scheduler.Queue{Kernel: s.kernel}, Store: s.store, Outgoing: mock, Log: s.kernel.Log,
 		Courier: &scheduler.Courier{Kernel: s.kernel, Instances: s.instances},
 		IsHome:  func(id.Object) bool { return true }, MaintainInstance: s.instances.Maintain,
-	}
+	})
 	err := s.kernel.UpdateJobs(ctx, s.call.Object, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })
 	for last := uint64(until.UnixMicro()); err == nil; {
 		object, due := s.firstDue()

@@ -81,8 +81,7 @@ func newStation(ctx context.Context, all *scripts, vm *luahost.VM) (*station, er
 		Observer: s, Instances: s.instances, Served: all.names.Copy(), SourceOf: s.sourceOf, Published: s.published,
 		Now: s.Now, KeyTime: func() time.Time { return s.keyTime }, SiteURL: s.siteURL, NewCache: readset.New().NewCache,
 	})
-	s.instances.Kernel = s.kernel
-	s.instances.CheckHosts = func(context.Context, id.Object, []string) error { return nil } // a test's objects have no sites
+	s.instances.Attach(instances.Isolated(s.kernel))
 	return s, nil
 }
 

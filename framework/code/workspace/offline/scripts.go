@@ -297,7 +297,12 @@ func (f *folder) problem(path string, err error) Problem {
 // in the message and traceback with path.
 func (f *folder) located(path string, line int, message, traceback string) Problem {
 	file, at, message := luahost.SplitPosition(message)
-	p := Problem{Path: path, Line: cmp.Or(at, line), Message: luahost.WithScriptPath(message, path), Traceback: luahost.WithScriptPath(traceback, path)}
+	p := Problem{
+		Path:      path,
+		Line:      cmp.Or(at, line),
+		Message:   luahost.WithScriptPath(message, path),
+		Traceback: luahost.WithScriptPath(traceback, path),
+	}
 	if file != "" { // the failure is in a module
 		p.Path = filepath.Join(f.path, file)
 	}
