@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestDev runs "station cluster dev" twice in the same folder. It checks that saving a file creates one new version on every
@@ -34,7 +35,7 @@ func TestDev(t *testing.T) {
 		}
 		version := `"version":` + strconv.Itoa(i+1)
 		for _, url := range urls {
-			stationtest.Until(t, "the file is live at "+url, func() bool {
+			testenv.Until(t, "the file is live at "+url, func() bool {
 				// Request the source, because a call would be forwarded to the object's home.
 				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/api/objects/shared/source")
 				return strings.Contains(a.Body, end.String()) && strings.Contains(a.Body, version)
@@ -52,7 +53,7 @@ func TestDev(t *testing.T) {
 			t.Errorf("exit code after an interrupt = %d, want 0", code)
 		}
 		for _, p := range all {
-			stationtest.Until(t, "all processes have exited", func() bool { return stationtest.Exited(p.PID) })
+			testenv.Until(t, "all processes have exited", func() bool { return stationtest.Exited(p.PID) })
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestDevSingleStation checks that "station cluster dev" works with one station and makes the --env variables available to scripts.
@@ -22,7 +23,7 @@ func TestDevSingleStation(t *testing.T) {
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(os.Environ(), "NAMED=value from env")
 	d, urls := launchDev(t, cmd, 1)
-	stationtest.Until(t, "the bundled objects respond", func() bool {
+	testenv.Until(t, "the bundled objects respond", func() bool {
 		return stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/tutorial_03_counter").Status == http.StatusOK
 	})
 	if d.Logs.String() != "" {
@@ -32,7 +33,7 @@ func TestDevSingleStation(t *testing.T) {
 	if err := os.WriteFile(script, []byte(`function GET() return env.get("NAMED") end`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "the script reads the variable", func() bool {
+	testenv.Until(t, "the script reads the variable", func() bool {
 		return strings.Contains(stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/named").Body, "value from env")
 	})
 	if err := d.Stop(); err != nil {
@@ -60,7 +61,7 @@ func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*stationtest.Process, []stri
 		}
 	})
 	var urls []string
-	stationtest.Until(t, "all stations are ready", func() bool {
+	testenv.Until(t, "all stations are ready", func() bool {
 		urls = nil
 		for _, m := range regexp.MustCompile(`is ready at (http://[0-9.:]+)`).FindAllStringSubmatch(ready.String(), -1) {
 			urls = append(urls, m[1])

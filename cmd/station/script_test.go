@@ -28,6 +28,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // scriptAwait polls until a response matches. Polling is necessary because a saved file takes a moment to go live. If negated, it polls
@@ -39,7 +40,7 @@ func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := regexp.Compile("(?m)" + args[2])
 	ts.Check(err)
 	var last string
-	for began := time.Now(); time.Since(began) < stationtest.Patience; stationtest.Backoff(began) {
+	for began := time.Now(); time.Since(began) < stationtest.Patience; testenv.Backoff(began) {
 		last, err = exchange(args[0], ts.Getenv("URL")+args[1])
 		ts.Check(err)
 		if want.MatchString(last) != neg {
@@ -55,7 +56,7 @@ func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern, err := regexp.Compile("(?m)" + strings.Join(args[1:], ""))
 	ts.Check(err)
-	for began := time.Now(); ; stationtest.Backoff(began) {
+	for began := time.Now(); ; testenv.Backoff(began) {
 		text, err := os.ReadFile(ts.MkAbs(args[0]))
 		if err == nil && pattern.Match(text) {
 			return
@@ -322,7 +323,7 @@ func scriptKill(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Fatalf("plugin %q is not running; running plugins: %v", args[0], slices.Sorted(maps.Keys(stationtest.Plugins(all))))
 	}
 	ts.Check(syscall.Kill(pid, syscall.SIGKILL))
-	for began := time.Now(); !stationtest.Exited(pid); stationtest.Backoff(began) {
+	for began := time.Now(); !stationtest.Exited(pid); testenv.Backoff(began) {
 		if time.Since(began) > stationtest.Patience {
 			ts.Fatalf("process %d is still running", pid)
 		}
@@ -497,7 +498,7 @@ func scriptLog(ts *testscript.TestScript, neg bool, args []string) {
 			}
 			continue
 		}
-		for began := time.Now(); !found(); stationtest.Backoff(began) {
+		for began := time.Now(); !found(); testenv.Backoff(began) {
 			if time.Since(began) > stationtest.Patience {
 				ts.Fatalf("the station's log does not contain %q", want)
 			}

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup"
@@ -57,11 +56,12 @@ func (s *station) stagedFiles() int {
 
 func (s *station) awaitEmptyStage() {
 	s.t.Helper()
-	for deadline := time.Now().Add(testenv.Patience); s.stagedFiles() > 0; time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			s.t.Fatalf("the stage was not discarded:\n%s", &s.log)
+	testenv.Eventually(s.t, "the stage is discarded", func() error {
+		if n := s.stagedFiles(); n > 0 {
+			return fmt.Errorf("it has %d files:\n%s", n, &s.log)
 		}
-	}
+		return nil
+	})
 }
 
 func (s *station) wantEmptyStage(after string) {

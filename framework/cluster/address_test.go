@@ -55,7 +55,7 @@ func TestNoNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.start()
-	m.until("the station is in the registry", func() bool { return len(m.Registry.Stations()) == 1 })
+	testenv.Until(m.t, "the station is in the registry", func() bool { return len(m.Registry.Stations()) == 1 })
 	m.stop()
 	m.settings.Advertise, i.Advertise, i.Next = "", "", ""
 	if err := i.save(m.folder); err != nil {

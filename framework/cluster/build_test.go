@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // listenAs simulates another build: it listens with a station's key and supports only the given protocols.
@@ -76,7 +77,9 @@ func TestIncompatibleMember(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("both stations are connected", func() bool { return b.canForward("station1") && a.canForward("station2") && a.Health().OK })
+	testenv.Until(a.t, "both stations are connected", func() bool {
+		return b.canForward("station1") && a.canForward("station2") && a.Health().OK
+	})
 	at := b.port.Addr().String()
 	b.stop()
 	key, err := readKey(b.folder)
@@ -85,7 +88,9 @@ func TestIncompatibleMember(t *testing.T) {
 	}
 	updated := listenAs(t, key, "v3", at, protoForward, "cluster/9", protoStream, "join/9", protoIncompatible)
 	const both = "runs version v3, which is incompatible with this station's version v1"
-	a.until("health and log report both versions", func() bool { return strings.Contains(a.Health().Problem, both) && a.logged.has(both) })
+	testenv.Until(a.t, "health and log report both versions", func() bool {
+		return strings.Contains(a.Health().Problem, both) && a.logged.has(both)
+	})
 	if a.Excluded() {
 		t.Error("Excluded() = true on the leader, want false")
 	}
@@ -100,7 +105,7 @@ func TestIncompatibleMember(t *testing.T) {
 	}
 	b.settings.Listen = at
 	b.start()
-	a.until("the cluster is healthy again", func() bool { return a.Health().OK && a.canForward("station2") })
+	testenv.Until(a.t, "the cluster is healthy again", func() bool { return a.Health().OK && a.canForward("station2") })
 }
 
 // TestOldFolder checks that a cluster folder from before format 4 is refused.

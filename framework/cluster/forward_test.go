@@ -84,7 +84,7 @@ func TestStationHangs(t *testing.T) {
 		wait(ctx)
 		return model.Result{}, nil
 	})
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 
 	outcomes := make(chan error, 2)
 	go func() {
@@ -124,7 +124,7 @@ func TestLeaving(t *testing.T) {
 		}
 		_, _ = io.WriteString(w, "done")
 	}, nil)
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	response := make(chan string)
 	go func() {
 		w := httptest.NewRecorder()
@@ -139,7 +139,7 @@ func TestLeaving(t *testing.T) {
 		b.Close()
 		close(closed)
 	}()
-	a.until("new requests are rejected", func() bool {
+	testenv.Until(a.t, "new requests are rejected", func() bool {
 		return errs.Is(a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2"), errs.Unavailable)
 	})
 	close(end)
@@ -153,7 +153,7 @@ func TestAwaitPeers(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b, c := a.join(), a.join()
-	a.until("both peers receive the request", func() bool {
+	testenv.Until(a.t, "both peers receive the request", func() bool {
 		a.AwaitPeers(t.Context(), "counter", 7)
 		return b.followed.Load() == 7 && c.followed.Load() == 7
 	})
@@ -170,7 +170,7 @@ func TestLargeBodies(t *testing.T) {
 		}
 		_, _ = w.Write(all)
 	}, func(_ context.Context, c model.Call) (model.Result, error) { return model.Result{Body: c.Body}, nil })
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	body := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
 	w := httptest.NewRecorder()
 	err := a.ForwardHTTP(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2")

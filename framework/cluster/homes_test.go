@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // adopt registers n objects with this station as their home, as if the station had stored them before joining.
@@ -53,16 +54,16 @@ func TestTakeOver(t *testing.T) {
 	a := bootstrap(t)
 	a.adopt(12)
 	b, c := a.join(), a.join()
-	a.until("the objects are balanced", a.hasCounts(4, 4, 4))
+	testenv.Until(a.t, "the objects are balanced", a.hasCounts(4, 4, 4))
 	died := time.Now()
 	c.stop()
-	a.until("the peers have taken over", a.hasCounts(6, 6, 0))
+	testenv.Until(a.t, "the peers have taken over", a.hasCounts(6, 6, 0))
 	if took := time.Since(died); took < takeoverDelay-peerTimeout {
 		t.Errorf("takeover happened too early, after %v", took)
 	}
-	a.until("only station3 is lost", func() bool { return b.Lost("station3") && !b.Lost("station1") })
+	testenv.Until(a.t, "only station3 is lost", func() bool { return b.Lost("station3") && !b.Lost("station1") })
 	c.start()
-	a.until("the objects are balanced again", b.hasCounts(4, 4, 4))
+	testenv.Until(a.t, "the objects are balanced again", b.hasCounts(4, 4, 4))
 }
 
 // TestIsHome checks that a station with an expired lease syncs the registry before IsHome returns true, and that IsHome returns
@@ -72,8 +73,8 @@ func TestIsHome(t *testing.T) {
 	a := bootstrap(t)
 	b := a.join()
 	a.adopt(1)
-	a.until("station1 is the home", func() bool { return a.IsHome("o00") })
-	a.until("station2 knows the home", func() bool { return b.Home("o00") == "station1" })
+	testenv.Until(a.t, "station1 is the home", func() bool { return a.IsHome("o00") })
+	testenv.Until(a.t, "station2 knows the home", func() bool { return b.Home("o00") == "station1" })
 	if b.IsHome("o00") {
 		t.Error("IsHome is true on two stations")
 	}
@@ -85,7 +86,7 @@ func TestIsHome(t *testing.T) {
 	if a.IsHome("o00") {
 		t.Error("IsHome = true after the object moved away")
 	}
-	b.until("station2 is the home", func() bool { return b.IsHome("o00") })
+	testenv.Until(b.t, "station2 is the home", func() bool { return b.IsHome("o00") })
 	a.consensus.lead("")
 	b.leaseStart.Store(nil)
 	if b.IsHome("o00") {
@@ -98,16 +99,16 @@ func TestReachableThroughPeer(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	o := a.peer("station2")
-	a.until("the peer's report is used", func() bool {
+	testenv.Until(a.t, "the peer's report is used", func() bool {
 		o.mu.Lock()
 		o.lastHeartbeat.Reaches = []id.Station{"station3"} // overwritten by the next heartbeat
 		o.mu.Unlock()
 		r := a.reachable()
 		return r["station3"] && r["station2"] && r["station1"]
 	})
-	b.until("the heartbeat lists the reachable peers", func() bool {
+	testenv.Until(b.t, "the heartbeat lists the reachable peers", func() bool {
 		h := b.heartbeat(t.Context(), b.peer("station1"))
 		return len(h.Reaches) == 1 && h.Reaches[0] == "station1"
 	})
@@ -121,7 +122,7 @@ func TestMove(t *testing.T) {
 		t.Errorf("draining the only station: got %v, want Conflict", err)
 	}
 	b := a.join()
-	a.until("the stations are connected", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
+	testenv.Until(a.t, "the stations are connected", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
 	for range 3 {
 		for _, to := range []id.Station{"station2", "station1"} {
 			if err := b.Move(t.Context(), "o00", to); err != nil || b.Home("o00") != to {
@@ -148,7 +149,7 @@ func TestMove(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.stop()
-	a.until("the station is inactive", a.sees("station2", false))
+	testenv.Until(a.t, "the station is inactive", a.sees("station2", false))
 	if err := a.Move(t.Context(), "o00", "station2"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("moving to a dead station: got %v, want Unavailable", err)
 	}
@@ -169,11 +170,11 @@ func TestConfirmHome(t *testing.T) {
 	confirm := func(object id.Object, wait time.Duration) error {
 		return a.ConfirmHome(t.Context(), object, time.Now().Add(wait))
 	}
-	a.until("the pause is noticed", func() bool {
+	testenv.Until(a.t, "the pause is noticed", func() bool {
 		a.awake.Store(new(time.Now().Add(-time.Hour)))
 		return !a.resumed.Load().IsZero()
 	})
-	a.until("station2 knows the home", func() bool { return b.Home("o00") == "station1" })
+	testenv.Until(a.t, "station2 knows the home", func() bool { return b.Home("o00") == "station1" })
 	a.plugin.behind.Store(true)
 	if err := b.Registry.Move(t.Context(), map[id.Object]id.Station{"o00": "station2"}); err != nil {
 		t.Fatal(err)
@@ -193,7 +194,7 @@ func TestConfirmHomeWithoutLeader(t *testing.T) {
 	a := bootstrap(t)
 	a.adopt(1)
 	a.consensus.lead("")
-	a.until("a call needs no wait", func() bool { return a.ConfirmHome(t.Context(), "o00", time.Now()) == nil })
+	testenv.Until(a.t, "a call needs no wait", func() bool { return a.ConfirmHome(t.Context(), "o00", time.Now()) == nil })
 	began := time.Now()
 	a.pause()
 	if err := a.ConfirmHome(t.Context(), "o00", began); !errs.Is(err, errs.Unavailable) {
@@ -211,14 +212,14 @@ func TestDrain(t *testing.T) {
 	a.adopt(9)
 	b := a.join()
 	a.calls.Store(id.Object("o01"), uint64(7)) // a busy object moves too
-	a.until("the objects are balanced", a.hasCounts(5, 4))
+	testenv.Until(a.t, "the objects are balanced", a.hasCounts(5, 4))
 	if err := b.Drain(t.Context(), "station1", false); err != nil {
 		t.Fatal(err)
 	}
-	a.until("station1 has no objects", b.hasCounts(0, 9))
+	testenv.Until(a.t, "station1 has no objects", b.hasCounts(0, 9))
 	a.stop()
 	a.start()
-	a.until("station1 is back", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
+	testenv.Until(a.t, "station1 is back", func() bool { return a.reaches("station2")() && b.reaches("station1")() })
 	if m := b.Members().Members; !m[0].Drained || m[1].Drained {
 		t.Errorf("members = %+v, want only station1 drained", m)
 	}
@@ -229,7 +230,7 @@ func TestDrain(t *testing.T) {
 	if err := b.Drain(t.Context(), "station1", true); err != nil {
 		t.Fatal(err)
 	}
-	a.until("the objects are balanced again", b.hasCounts(4, 5))
+	testenv.Until(a.t, "the objects are balanced again", b.hasCounts(4, 5))
 }
 
 func TestNoMovesDuringRestore(t *testing.T) {
@@ -238,7 +239,7 @@ func TestNoMovesDuringRestore(t *testing.T) {
 	a.adopt(8)
 	a.restoring.Store(true)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	for _, err := range []error{a.Move(t.Context(), "o00", "station2"), a.Remove(t.Context(), "station2")} {
 		if err == nil || errs.From(err).CodeOf() != model.Restoring {
 			t.Errorf("got %v, want a refusal because of the restore", err)
@@ -249,7 +250,7 @@ func TestNoMovesDuringRestore(t *testing.T) {
 		t.Errorf("objects moved during a restore: %v", a.Registry.HomeCounts())
 	}
 	a.restoring.Store(false)
-	a.until("the objects are balanced", b.hasCounts(4, 4))
+	testenv.Until(a.t, "the objects are balanced", b.hasCounts(4, 4))
 }
 
 // TestBusy checks that a busy station sheds some of its objects, but not the busiest one.
@@ -258,7 +259,7 @@ func TestBusy(t *testing.T) {
 	a := bootstrap(t)
 	a.adopt(4)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	a.busy.Store(80)
 	for n := uint64(1); a.Home("o02") == "station1"; n++ {
 		a.calls.Store(id.Object("o01"), 100*n)
@@ -266,7 +267,7 @@ func TestBusy(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	a.busy.Store(0)
-	a.until("one object runs on station2", b.hasCounts(3, 1))
+	testenv.Until(a.t, "one object runs on station2", b.hasCounts(3, 1))
 }
 
 // TestRemove checks that a running station hands over its objects before it is removed, and that a dead station's objects are
@@ -276,7 +277,7 @@ func TestRemove(t *testing.T) {
 	a := bootstrap(t)
 	a.adopt(9)
 	b, c := a.join(), a.join()
-	a.until("the objects are balanced", a.hasCounts(3, 3, 3))
+	testenv.Until(a.t, "the objects are balanced", a.hasCounts(3, 3, 3))
 	if err := a.Remove(t.Context(), "station2"); err != nil {
 		t.Fatal(err)
 	}
@@ -284,11 +285,11 @@ func TestRemove(t *testing.T) {
 		t.Errorf("the removed station has %d objects, want 0", n)
 	}
 	c.stop()
-	a.until("the station is inactive", a.sees("station3", false))
+	testenv.Until(a.t, "the station is inactive", a.sees("station3", false))
 	if err := a.Remove(t.Context(), "station3"); err != nil {
 		t.Fatal(err)
 	}
-	a.until("station1 has all objects", a.hasCounts(9))
+	testenv.Until(a.t, "station1 has all objects", a.hasCounts(9))
 }
 
 // TestReplace checks that an empty station gets a lost station's ID only after the peers have taken over the lost station's objects.
@@ -297,7 +298,7 @@ func TestReplace(t *testing.T) {
 	a := bootstrap(t)
 	a.adopt(2)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	if err := a.Move(t.Context(), "o00", "station2"); err != nil {
 		t.Fatal(err)
 	}
@@ -333,14 +334,14 @@ func TestReplace(t *testing.T) {
 	}
 	r := &member{t: t, folder: folder, settings: local(""), consensus: a.consensus}
 	r.start()
-	a.until("the replacement responds", func() bool { return a.canForward("station2") })
+	testenv.Until(a.t, "the replacement responds", func() bool { return a.canForward("station2") })
 }
 
 // TestFormat checks that the first station sets the registry format, and that a station with an older format cannot join.
 func TestFormat(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
-	a.until("the format is set", func() bool { return a.Registry.Format() == registry.Format })
+	testenv.Until(a.t, "the format is set", func() bool { return a.Registry.Format() == registry.Format })
 	_, err := a.admit(t.Context(), joinRequest{RequestedID: "station2", Format: registry.Format - 1}, []byte("key"))
 	if !errs.Is(err, errs.Conflict) {
 		t.Errorf("joining with an older format: got %v, want Conflict", err)

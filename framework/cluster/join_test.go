@@ -133,7 +133,7 @@ func TestKeys(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("requests are forwarded", func() bool { return a.canForward("station2") && b.canForward("station1") })
+	testenv.Until(a.t, "requests are forwarded", func() bool { return a.canForward("station2") && b.canForward("station1") })
 
 	_, key, _ := ed25519.GenerateKey(nil)
 	unknown, err := certificate(key, "v1")
@@ -168,11 +168,11 @@ func TestKeys(t *testing.T) {
 	if err := a.Remove(t.Context(), "station2"); err != nil {
 		t.Fatal(err)
 	}
-	b.until("its connections are closed", func() bool { return !b.canForward("station1") && !a.canForward("station2") })
+	testenv.Until(b.t, "its connections are closed", func() bool { return !b.canForward("station1") && !a.canForward("station2") })
 	if _, err := dial(t.Context(), b.certificate, at, protoRPC, nil); !errors.Is(err, errRemoved) {
 		t.Errorf("dial from a removed station: got %v, want errRemoved", err)
 	}
-	a.until("its voter ID is gone", func() bool { return len(a.consensus.voters()) == 1 })
+	testenv.Until(a.t, "its voter ID is gone", func() bool { return len(a.consensus.voters()) == 1 })
 	s := b.settings
 	_, err = requestJoin(t.Context(), b.certificate, s, joinRequest{RequestedID: "station2", Format: registry.Format})
 	if !errs.Is(err, errs.Forbidden) || errs.From(err).Code != registry.CodeRemoved {
@@ -186,7 +186,7 @@ func TestRemoved(t *testing.T) {
 	a := bootstrap(t)
 	runs, down := a.join(), a.join()
 	for _, m := range []*member{runs, down} {
-		a.until("the station is connected", func() bool { return m.canForward("station1") && a.canForward(m.me.Station) })
+		testenv.Until(a.t, "the station is connected", func() bool { return m.canForward("station1") && a.canForward(m.me.Station) })
 		m.plugin.behind.Store(true) // the station learns of the removal only from rejected connections
 	}
 	down.Close()
@@ -197,7 +197,9 @@ func TestRemoved(t *testing.T) {
 	}
 	down.start()
 	for _, m := range []*member{runs, down} {
-		m.until("the removal is logged", func() bool { return m.logged.has("delete its cluster folder if you want it to join again") })
+		testenv.Until(m.t, "the removal is logged", func() bool {
+			return m.logged.has("delete its cluster folder if you want it to join again")
+		})
 		if !m.Removed() {
 			t.Errorf("%s does not know that it was removed", m.me.Station)
 		}
@@ -213,7 +215,7 @@ func TestRecover(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is a member", func() bool { return b.Health().OK && len(a.consensus.voters()) == 2 })
+	testenv.Until(b.t, "station2 is a member", func() bool { return b.Health().OK && len(a.consensus.voters()) == 2 })
 	a.Close()
 	a.consensus.lead("")
 	b.Close()
@@ -226,7 +228,7 @@ func TestRecover(t *testing.T) {
 		t.Errorf("the recovered station is not healthy: %+v", b.Health())
 	}
 	c := b.join()
-	b.until("another station has joined", func() bool { return c.canForward("station2") && b.canForward(c.me.Station) })
+	testenv.Until(b.t, "another station has joined", func() bool { return c.canForward("station2") && b.canForward(c.me.Station) })
 
 	a.settings.Join = b.port.Addr().String()
 	a.start() // the station still considers itself the only voter
@@ -243,7 +245,7 @@ func TestRecover(t *testing.T) {
 	if a.me.VoterID == voterID || a.me.Station != "station1" || a.me.Generation != b.me.Generation {
 		t.Errorf("identity after rejoining = %+v", a.me)
 	}
-	b.until("station1 is a member again",
+	testenv.Until(b.t, "station1 is a member again",
 		func() bool {
 			return a.canForward("station2") && b.canForward("station1") && len(b.consensus.voters()) == 3
 		})
@@ -258,13 +260,13 @@ func TestRecoverBehindCache(t *testing.T) {
 	}
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is a member", func() bool { return b.Health().OK && len(a.consensus.voters()) == 2 })
+	testenv.Until(b.t, "station2 is a member", func() bool { return b.Health().OK && len(a.consensus.voters()) == 2 })
 	lagging := a.consensus.clone(t)
 	b.plugin.behind.Store(true)
 	if _, err := a.Registry.Publish(t.Context(), edit(0, "-- one")); err != nil {
 		t.Fatal(err)
 	}
-	b.until("it has the version from the other station", func() bool { _, known := b.Registry.Source("shop"); return known })
+	testenv.Until(b.t, "it has the version from the other station", func() bool { _, known := b.Registry.Source("shop"); return known })
 	b.texts.Store("shop1", []byte("-- one"))
 	a.Close()
 	a.consensus.lead("")
@@ -275,11 +277,11 @@ func TestRecoverBehindCache(t *testing.T) {
 	b.consensus = lagging
 	b.start()
 	c := b.join()
-	c.until("the new station has the version", func() bool { s, _ := c.Registry.Source("shop"); return s.Version.Number == 1 })
+	testenv.Until(c.t, "the new station has the version", func() bool { s, _ := c.Registry.Source("shop"); return s.Version.Number == 1 })
 	if done, err := b.Registry.Publish(t.Context(), edit(1, "-- two")); err != nil || done.Version.Number != 2 {
 		t.Errorf("Publish after the recovery = version %d, %v; want version 2", done.Version.Number, err)
 	}
-	b.until("the new station has a voter ID", func() bool { return len(b.consensus.voters()) >= 2 })
+	testenv.Until(b.t, "the new station has a voter ID", func() bool { return len(b.consensus.voters()) >= 2 })
 }
 
 // TestLostVoterID checks that a station that has lost its plugin's data does not vote under its old voter ID.
@@ -287,7 +289,7 @@ func TestLostVoterID(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is a member", func() bool { return len(a.consensus.voters()) == 2 })
+	testenv.Until(b.t, "station2 is a member", func() bool { return len(a.consensus.voters()) == 2 })
 	b.Close()
 	voterID := b.me.VoterID
 	if err := os.RemoveAll(b.me.PluginFolder(b.folder)); err != nil {
@@ -300,7 +302,7 @@ func TestLostVoterID(t *testing.T) {
 	<-b.RestartNeeded()
 	b.Close()
 	b.start()
-	b.until("it has a new voter ID", func() bool {
+	testenv.Until(b.t, "it has a new voter ID", func() bool {
 		votes := a.consensus.voters()
 		_, old := votes[voterID]
 		_, now := votes[b.me.VoterID]

@@ -10,13 +10,14 @@ import (
 
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // clone returns a member with a copy of m's folder, like a cloned machine or a restored backup.
 func (m *member) clone() *member {
 	m.t.Helper()
 	var folder string
-	m.until("the folder is copied", func() bool {
+	testenv.Until(m.t, "the folder is copied", func() bool {
 		folder = filepath.Join(m.t.TempDir(), "cluster")
 		return os.CopyFS(folder, os.DirFS(m.folder)) == nil
 	})
@@ -78,7 +79,7 @@ func TestTwoMachinesOneKey(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("station2 is connected", a.reaches("station2"))
+	testenv.Until(a.t, "station2 is connected", a.reaches("station2"))
 	c := b.clone()
 	c.start()
 	began := time.Now()
@@ -94,7 +95,7 @@ func TestTwoMachinesOneKey(t *testing.T) {
 	b.kill()
 	c = b.clone()
 	c.start()
-	a.until("the copy has replaced the original", func() bool { return a.canForward("station2") })
+	testenv.Until(a.t, "the copy has replaced the original", func() bool { return a.canForward("station2") })
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Errorf("the copy stopped: %v", err)
 	}
@@ -107,10 +108,10 @@ func TestTwoMachinesMeet(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("station2 is connected", a.reaches("station2"))
+	testenv.Until(a.t, "station2 is connected", a.reaches("station2"))
 	// Cut b off in both directions: b accepts no connections while leaving, and cannot build a heartbeat without the launch lock.
 	b.leaving.Store(true)
-	a.until("station2 is inactive", a.sees("station2", false))
+	testenv.Until(a.t, "station2 is inactive", a.sees("station2", false))
 	b.launches.mu.Lock()
 	reconnect := sync.OnceFunc(func() {
 		b.leaving.Store(false)
@@ -122,10 +123,10 @@ func TestTwoMachinesMeet(t *testing.T) {
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Fatalf("the second machine was rejected although the first one is unreachable: %v", err)
 	}
-	a.until("the second machine is accepted", func() bool { return a.peer("station2").state().launch == c.launch() })
+	testenv.Until(a.t, "the second machine is accepted", func() bool { return a.peer("station2").state().launch == c.launch() })
 	reconnect()
 	c.wantRejected(b)
-	a.until("the first machine serves again", func() bool { return a.canForward("station2") })
+	testenv.Until(a.t, "the first machine serves again", func() bool { return a.canForward("station2") })
 }
 
 // TestQuickRestarts checks that a killed station is readmitted immediately with the same voter ID, no matter how often it restarts.
@@ -134,7 +135,9 @@ func TestQuickRestarts(t *testing.T) {
 	a := bootstrap(t)
 	b := a.join()
 	c := a.join()
-	a.until("all are connected", func() bool { return a.reaches("station2")() && a.reaches("station3")() && c.reaches("station2")() })
+	testenv.Until(a.t, "all are connected", func() bool {
+		return a.reaches("station2")() && a.reaches("station3")() && c.reaches("station2")()
+	})
 	voterID := b.me.VoterID
 	c.kill()
 	for range 5 {
@@ -143,12 +146,14 @@ func TestQuickRestarts(t *testing.T) {
 		if err := b.AwaitHeartbeat(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		a.until("station2 is back", func() bool {
+		testenv.Until(a.t, "station2 is back", func() bool {
 			return a.canForward("station2") && a.mayVote("station2") == nil && b.mayVote("station1") == nil
 		})
 	}
 	c.start() // c has missed all of the restarts
-	c.until("station3 exchanges Raft traffic", func() bool { return c.mayVote("station2") == nil && b.mayVote("station3") == nil })
+	testenv.Until(c.t, "station3 exchanges Raft traffic", func() bool {
+		return c.mayVote("station2") == nil && b.mayVote("station3") == nil
+	})
 	if b.me.VoterID != voterID || b.lostState.Load() {
 		t.Error("station2 lost its voter ID")
 	}
@@ -175,14 +180,16 @@ func TestLostRaftLog(t *testing.T) {
 			a := bootstrap(t)
 			b := a.join()
 			b.t = t
-			a.until("Raft traffic is allowed", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
+			testenv.Until(a.t, "Raft traffic is allowed", func() bool {
+				return a.mayVote("station2") == nil && b.mayVote("station1") == nil
+			})
 			older := forget(b)
-			a.until("station1 has the latest record", a.remembers(b))
+			testenv.Until(a.t, "station1 has the latest record", a.remembers(b))
 			b.kill()
 			oldest := older.clone()
 			a.consensus.lead("")
 			older.start()
-			older.until("the loss is detected", older.lostState.Load)
+			testenv.Until(older.t, "the loss is detected", older.lostState.Load)
 			if _, err := a.plugin.open.Network.Dial(t.Context(), b.me.VoterID); err == nil || older.mayVote("station1") == nil {
 				t.Error("Raft traffic is still allowed")
 			}
@@ -195,7 +202,7 @@ func TestLostRaftLog(t *testing.T) {
 			older.awaitRestart()
 			older.Close()
 			older.start()
-			older.until("it votes with a new voter ID", func() bool {
+			testenv.Until(older.t, "it votes with a new voter ID", func() bool {
 				return older.me.VoterID != b.me.VoterID && a.mayVote("station2") == nil &&
 					older.mayVote("station1") == nil && !older.lostState.Load()
 			})
@@ -205,7 +212,7 @@ func TestLostRaftLog(t *testing.T) {
 			oldest.awaitRestart()
 			oldest.Close()
 			oldest.start()
-			oldest.until("it votes with a third voter ID", func() bool {
+			testenv.Until(oldest.t, "it votes with a third voter ID", func() bool {
 				return a.mayVote("station2") == nil && oldest.mayVote("station1") == nil && !oldest.lostState.Load()
 			})
 		})
@@ -220,7 +227,7 @@ func TestClusterContinuesAfterLoss(t *testing.T) {
 	a := bootstrapWith(t, nil)
 	b := a.join()
 	c := a.join()
-	a.until("there are three voters", func() bool { return a.voters() == 3 && b.voters() == 3 && c.voters() == 3 })
+	testenv.Until(a.t, "there are three voters", func() bool { return a.voters() == 3 && b.voters() == 3 && c.voters() == 3 })
 	c.stop()
 	b.stop()
 	older := b.clone()
@@ -233,7 +240,7 @@ func TestClusterContinuesAfterLoss(t *testing.T) {
 	c.settings.Join = older.port.Addr().String()
 	c.start()
 	publishAndWait(c, "new", older, c)
-	older.until("the restored station has followed a leader", older.voted.Load)
+	testenv.Until(older.t, "the restored station has followed a leader", older.voted.Load)
 	a.settings.Join = older.port.Addr().String()
 	voterID := a.me.VoterID
 	a.start()
@@ -254,16 +261,16 @@ func TestOnlyVoterLosesLog(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("Raft traffic is allowed", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
+	testenv.Until(a.t, "Raft traffic is allowed", func() bool { return a.mayVote("station2") == nil && b.mayVote("station1") == nil })
 	a.kill()
 	a.settings.Join = b.port.Addr().String() // the station's registry may not be on disk yet
 	older := a.clone()
 	a.start()
-	b.until("it remembers the new launch", b.remembers(a))
+	testenv.Until(b.t, "it remembers the new launch", b.remembers(a))
 	a.kill()
 	older.lossWindow = time.Hour // on a busy machine, the stations may take longer than peerTimeout to find each other
 	older.start()
-	older.until("the loss is detected", older.lostState.Load)
+	testenv.Until(older.t, "the loss is detected", older.lostState.Load)
 	if _, err := older.change(t.Context(), "", cluster.Change{ID: "x"}); !errs.Is(err, errs.Unavailable) || older.Health().OK {
 		t.Errorf("change: got %v, want Unavailable and a health problem", err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestThreeStations(t *testing.T) {
@@ -30,18 +31,18 @@ func TestThreeStations(t *testing.T) {
 		}
 		for _, to := range []*member{a, b, c} {
 			if to != m {
-				m.until("requests are forwarded", func() bool { return m.canForward(to.me.Station) })
+				testenv.Until(m.t, "requests are forwarded", func() bool { return m.canForward(to.me.Station) })
 			}
 		}
 		if token, err := m.Token(); token != testToken || err != nil {
 			t.Errorf("Token() = %q, %v", token, err)
 		}
 	}
-	a.until("there are three voters", func() bool {
+	testenv.Until(a.t, "there are three voters", func() bool {
 		v := a.consensus.voters()
 		return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID]
 	})
-	c.until("station3 is healthy", func() bool { return c.Health().OK })
+	testenv.Until(c.t, "station3 is healthy", func() bool { return c.Health().OK })
 	if leader := c.Members().Leader; leader != "station1" {
 		t.Errorf("leader = %q, want station1", leader)
 	}
@@ -63,7 +64,7 @@ func TestThreeStations(t *testing.T) {
 	}
 
 	b.Close()
-	a.until("station2 is inactive", a.sees("station2", false))
+	testenv.Until(a.t, "station2 is inactive", a.sees("station2", false))
 	err = a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
 	e, ok := errors.AsType[*errs.Error](err)
 	if !ok || e.Kind != errs.Unavailable || e.Code != "home_down" || !strings.Contains(e.Text(), `"station2"`) {
@@ -73,7 +74,7 @@ func TestThreeStations(t *testing.T) {
 		t.Error("the remaining stations cannot reach each other")
 	}
 	b.start()
-	a.until("station2 is back", func() bool { return a.canForward("station2") && b.canForward("station1") })
+	testenv.Until(a.t, "station2 is back", func() bool { return a.canForward("station2") && b.canForward("station1") })
 }
 
 // TestNewAddresses checks that the cluster reconnects after all addresses have changed, provided that the peers know at least one of
@@ -89,8 +90,8 @@ func TestNewAddresses(t *testing.T) {
 			b.canForward("station1") && b.canForward("station3") &&
 			c.canForward("station1") && c.canForward("station2")
 	}
-	a.until("all stations are connected", together)
-	a.until("there are three voters", func() bool { return len(a.consensus.voters()) == 3 })
+	testenv.Until(a.t, "all stations are connected", together)
+	testenv.Until(a.t, "there are three voters", func() bool { return len(a.consensus.voters()) == 3 })
 	for _, m := range all {
 		m.Close()
 	}
@@ -100,9 +101,9 @@ func TestNewAddresses(t *testing.T) {
 		m.start()
 		b.settings.Join, c.settings.Join = a.port.Addr().String(), a.port.Addr().String()
 	}
-	a.until("all stations are connected again", together)
+	testenv.Until(a.t, "all stations are connected again", together)
 	a.consensus.lead(b.me.VoterID)
-	a.until("the registry has the new addresses", func() bool {
+	testenv.Until(a.t, "the registry has the new addresses", func() bool {
 		s, _ := a.Registry.Station("station3")
 		return s.Address == c.port.Addr().String()
 	})
@@ -113,7 +114,7 @@ func TestBehind(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 has the registry", func() bool { return len(b.Registry.Stations()) == 2 })
+	testenv.Until(b.t, "station2 has the registry", func() bool { return len(b.Registry.Stations()) == 2 })
 	b.Close()
 	b.settings.Advertise = ""
 	b.start()
@@ -125,7 +126,7 @@ func TestBehind(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.until("station2 has the change", func() bool {
+	testenv.Until(b.t, "station2 has the change", func() bool {
 		s, known := b.Registry.Source("x")
 		return known && s.Version.Number == 1
 	})
@@ -138,7 +139,7 @@ func TestNoLeader(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is healthy", func() bool { return b.Health().OK && a.canForward("station2") })
+	testenv.Until(b.t, "station2 is healthy", func() bool { return b.Health().OK && a.canForward("station2") })
 	a.consensus.lead("")
 	err := b.Registry.Sync(t.Context())
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unavailable || e.Code != "no_leader" {
@@ -168,11 +169,11 @@ func TestClockSkew(t *testing.T) {
 	a := bootstrap(t)
 	b := a.join()
 	c := a.join()
-	a.until("all stations accept objects", func() bool {
+	testenv.Until(a.t, "all stations accept objects", func() bool {
 		return a.acceptsObjects("station2") && a.acceptsObjects("station3") && c.Health().OK
 	})
 	c.skew.Store(int64(time.Hour))
-	a.until("station3 accepts no objects", func() bool { return !a.acceptsObjects("station3") && !c.acceptsObjects("station3") })
+	testenv.Until(a.t, "station3 accepts no objects", func() bool { return !a.acceptsObjects("station3") && !c.acceptsObjects("station3") })
 	if !a.acceptsObjects("station1") || !b.acceptsObjects("station2") ||
 		!a.Health().OK || c.Health().OK || !strings.Contains(c.Health().Problem, "clock") {
 		t.Errorf("health of station1 = %+v, of station3 = %+v; want a clock problem on station3 only", a.Health(), c.Health())
@@ -183,11 +184,14 @@ func TestClockSkew(t *testing.T) {
 func TestMissedVersions(t *testing.T) {
 	one := bootstrap(t)
 	two := one.join()
-	two.until("the stations are connected", two.reaches("station1"))
+	testenv.Until(two.t, "the stations are connected", two.reaches("station1"))
 	got, err := two.Versions(t.Context(), "a", 3, 7)
 	if err != nil || len(got) != 2 || got[0].Number != 4 || got[0].Author != "station1" || got[1].Number != 6 {
 		t.Errorf("got %v, %v", got, err)
 	}
 	one.stop()
-	two.until("no peer responds", func() bool { _, err := two.Versions(t.Context(), "a", 3, 7); return errs.Is(err, errs.Unavailable) })
+	testenv.Until(two.t, "no peer responds", func() bool {
+		_, err := two.Versions(t.Context(), "a", 3, 7)
+		return errs.Is(err, errs.Unavailable)
+	})
 }

@@ -13,7 +13,7 @@ import (
 // publishAndWait publishes a source on one station and waits until all given stations have received the source.
 func publishAndWait(from *member, object id.Object, all ...*member) {
 	from.t.Helper()
-	from.until(string(object)+" is published", func() bool {
+	testenv.Until(from.t, string(object)+" is published", func() bool {
 		v := storage.Version{Hash: "0123456789", Text: []byte("-- x")}
 		_, err := from.Registry.Publish(from.t.Context(), registry.Edit{Object: object, Path: "x.lua", Version: v})
 		if err != nil {
@@ -22,7 +22,7 @@ func publishAndWait(from *member, object id.Object, all ...*member) {
 		return err == nil
 	})
 	for _, m := range all {
-		m.until("all stations have "+string(object), func() bool { _, known := m.Registry.Source(object); return known })
+		testenv.Until(m.t, "all stations have "+string(object), func() bool { _, known := m.Registry.Source(object); return known })
 	}
 }
 
@@ -42,7 +42,7 @@ func TestRaft(t *testing.T) {
 	b := a.join()
 	c := b.join()
 	publishAndWait(c, "first", a, b, c)
-	a.until("there are three voters", func() bool { return a.voters() == 3 })
+	testenv.Until(a.t, "there are three voters", func() bool { return a.voters() == 3 })
 
 	a.Close() // the plugin has no chance to transfer leadership
 	_ = a.raft.Close(t.Context())
@@ -58,7 +58,7 @@ func TestRaft(t *testing.T) {
 	b.start()
 	c.start()
 	publishAndWait(c, "fourth", a, b, c)
-	a.until("requests are forwarded", func() bool {
+	testenv.Until(a.t, "requests are forwarded", func() bool {
 		return a.canForward("station2") && b.canForward("station3") && c.canForward("station1")
 	})
 }
@@ -70,7 +70,7 @@ func TestRaftOfTwo(t *testing.T) {
 	b := a.join()
 	publishAndWait(b, "first", a, b)
 	a.stop()
-	b.until("there is no leader", func() bool { return !b.Health().OK })
+	testenv.Until(b.t, "there is no leader", func() bool { return !b.Health().OK })
 	b.stop()
 	if err := Recover(b.folder); err != nil {
 		t.Fatal(err)
@@ -90,5 +90,5 @@ func TestRaftOfTwo(t *testing.T) {
 	a.stop()
 	a.start()
 	publishAndWait(a, "fourth", a, b, c)
-	b.until("there are three voters", func() bool { return b.voters() == 3 && c.voters() == 3 && a.voters() == 3 })
+	testenv.Until(b.t, "there are three voters", func() bool { return b.voters() == 3 && c.voters() == 3 && a.voters() == 3 })
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestRequest(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	if active := a.Active(); !slices.Equal(active, []id.Station{"station2"}) {
 		t.Errorf("Active() = %q, want station2", active)
 	}
@@ -42,7 +43,7 @@ func TestRequestWhileStarting(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	b.service.Store(nil)
 	if _, err := a.remote.hello(t.Context(), "station2", a.heartbeat(t.Context(), a.peer("station2"))); err != nil {
 		t.Errorf("heartbeat: %v", err)
@@ -56,7 +57,7 @@ func TestDownload(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	a.join()
-	a.until("the stations are connected", a.reaches("station2"))
+	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
 	for _, size := range []int{0, 1, 2 << 20} {
 		f, err := a.zeros(t.Context(), "station2", size)
 		if err != nil {
@@ -76,5 +77,8 @@ func TestDownload(t *testing.T) {
 	if err := f.Close(); err != nil {
 		t.Error(err)
 	}
-	a.until("closing has ended the call", func() bool { l := a.peer("station2").rpcLink.Load(); return l != nil && l.inFlight.Load() == 0 })
+	testenv.Until(a.t, "closing has ended the call", func() bool {
+		l := a.peer("station2").rpcLink.Load()
+		return l != nil && l.inFlight.Load() == 0
+	})
 }

@@ -3,6 +3,8 @@ package cluster
 import (
 	"net"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUnauthenticatedConnections checks that members and joining stations can connect no matter how many unauthenticated connections are
@@ -11,7 +13,7 @@ func TestUnauthenticatedConnections(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is connected", func() bool { return b.canForward("station1") })
+	testenv.Until(b.t, "station2 is connected", func() bool { return b.canForward("station1") })
 	at := a.port.Addr().String()
 	openIdle := func() {
 		c, err := net.Dial("tcp", at)
@@ -23,7 +25,7 @@ func TestUnauthenticatedConnections(t *testing.T) {
 	for range maxUnauthenticated {
 		openIdle()
 	}
-	a.until("unauthenticated connections hold all slots", func() bool {
+	testenv.Until(a.t, "unauthenticated connections hold all slots", func() bool {
 		openIdle() // each connection holds its slot for at most handshakeTimeout
 		return len(a.port.unauthenticated.slots) == maxUnauthenticated
 	})

@@ -4,6 +4,8 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestVoters checks that a cluster has either one voter or three voters that follow the leader, and that
@@ -24,7 +26,7 @@ func TestVoters(t *testing.T) {
 		}
 		return n
 	}
-	a.until("all stations are members", func() bool {
+	testenv.Until(a.t, "all stations are members", func() bool {
 		return len(a.consensus.voters()) == 3 && a.sees("station2", true)() && a.sees("station3", true)()
 	})
 	for range 3 {
@@ -35,16 +37,16 @@ func TestVoters(t *testing.T) {
 	a.consensus.mu.Lock()
 	clear(a.consensus.isolated)
 	a.consensus.mu.Unlock()
-	a.until("there are three voters", func() bool { return voters() == 3 })
+	testenv.Until(a.t, "there are three voters", func() bool { return voters() == 3 })
 	c.Close()
-	a.until("station3 is inactive", a.sees("station3", false))
+	testenv.Until(a.t, "station3 is inactive", a.sees("station3", false))
 	if err := a.reconcileVoters(t.Context()); err != nil || voters() != 3 {
 		t.Errorf("an unreachable station lost its vote (error %v)", err)
 	}
 	if err := b.Remove(t.Context(), "station3"); err != nil {
 		t.Fatal(err)
 	}
-	a.until("one of two members is a voter", func() bool { return voters() == 1 && len(a.consensus.voters()) == 2 })
+	testenv.Until(a.t, "one of two members is a voter", func() bool { return voters() == 1 && len(a.consensus.voters()) == 2 })
 }
 
 // TestLeaderIsRemoved checks that the leader transfers leadership before it is removed.
@@ -52,13 +54,13 @@ func TestLeaderIsRemoved(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 is a member", func() bool {
+	testenv.Until(b.t, "station2 is a member", func() bool {
 		return len(a.consensus.voters()) == 2 && a.canForward("station2") && b.canForward("station1")
 	})
 	if err := b.Remove(t.Context(), "station1"); err != nil {
 		t.Fatal(err)
 	}
-	b.until("station2 is the only member",
+	testenv.Until(b.t, "station2 is the only member",
 		func() bool { return b.Health().OK && len(a.consensus.voters()) == 1 && len(b.Members().Members) == 1 })
 }
 
@@ -67,7 +69,7 @@ func TestPluginConnections(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	a.until("the stations are connected", func() bool { return a.canForward("station2") })
+	testenv.Until(a.t, "the stations are connected", func() bool { return a.canForward("station2") })
 	conn, err := a.plugin.open.Network.Dial(t.Context(), b.me.VoterID)
 	if err != nil {
 		t.Fatal(err)
@@ -95,11 +97,11 @@ func TestNeverCatchesUp(t *testing.T) {
 	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
-	b.until("station2 follows the leader", func() bool { return b.status(t.Context()).Follows })
+	testenv.Until(b.t, "station2 follows the leader", func() bool { return b.status(t.Context()).Follows })
 	a.consensus.mu.Lock()
 	a.consensus.isolated[b.me.VoterID] = true
 	a.consensus.mu.Unlock()
-	b.until("it gets a new voter ID", func() bool {
+	testenv.Until(b.t, "it gets a new voter ID", func() bool {
 		b.skew.Add(int64(time.Hour)) // repeatedly, because the station may have just reset its timer
 		select {
 		case <-b.RestartNeeded():

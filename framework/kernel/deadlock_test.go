@@ -49,7 +49,7 @@ func TestDeadlockAcrossStations(t *testing.T) {
 	b := m.start("b", "GET")
 	await(t, m.began)
 	a := m.start("a", "GET")
-	until(t, "a waits for b", func() bool { return m.Awaits("a") })
+	testenv.Until(t, "a waits for b", func() bool { return m.Awaits("a") })
 	close(m.back)
 	if o := await(t, b); !strings.Contains(string(o.result.Body), "call_deadlock") {
 		t.Errorf("b returned %s, %v; want call_deadlock", o.result.Body, o.err)
@@ -123,9 +123,9 @@ func TestDeadlockWithQueuedCall(t *testing.T) {
 	first := s.start("b", "GET")
 	<-running
 	between := s.start("b", "PATCH")
-	until(t, "the call is queued", func() bool { return s.Queued("b") == 1 })
+	testenv.Until(t, "the call is queued", func() bool { return s.Queued("b") == 1 })
 	behind := s.start("a", "GET")
-	until(t, "the nested call is queued", func() bool { return s.Queued("b") == 2 })
+	testenv.Until(t, "the nested call is queued", func() bool { return s.Queued("b") == 2 })
 	close(hold)
 	wantCode(t, await(t, between).err, "call_deadlock")
 	for _, c := range []<-chan outcome{first, behind} {
@@ -155,7 +155,7 @@ func TestWaitingForStorageIsNotADeadlock(t *testing.T) {
 	first := s.start("a", "GET")
 	await(t, g.entered)
 	second := s.start("b", "GET")
-	until(t, "the second call runs", func() bool { return s.Busy("b") })
+	testenv.Until(t, "the second call runs", func() bool { return s.Busy("b") })
 	g.verdict <- nil
 	for _, c := range []<-chan outcome{first, second} {
 		if o := await(t, c); o.err != nil {
@@ -323,7 +323,7 @@ func TestNestedCallToAFullMailbox(t *testing.T) {
 	first := s.start("b", "GET")
 	await(t, running)
 	second := s.start("b", "GET")
-	until(t, "the mailbox is full", func() bool { return s.Queued("b") == 1 })
+	testenv.Until(t, "the mailbox is full", func() bool { return s.Queued("b") == 1 })
 	_, err := s.call("a", "GET")
 	wantKind(t, err, errs.Busy)
 	if s.Awaits("a") {

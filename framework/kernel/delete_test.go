@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const statefulScript = `
@@ -102,7 +103,7 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			release := s.holdMailbox(t, "c")
 			queued := func(n int) {
 				t.Helper()
-				until(t, "the next task is queued", func() bool { return s.Queued("c") == n })
+				testenv.Until(t, "the next task is queued", func() bool { return s.Queued("c") == n })
 			}
 			queued(0)
 			before := s.start("c", "PUT")
@@ -113,7 +114,7 @@ func TestDeleteBetweenCalls(t *testing.T) {
 			behind := s.start("c", "GET")
 			queued(3)
 			release()
-			until(t, "all three have run", func() bool { return !s.Busy("c") })
+			testenv.Until(t, "all three have run", func() bool { return !s.Busy("c") })
 			if o := await(t, before); o.err != nil || count(t, o.result) != 1 {
 				t.Errorf("the earlier call returned %s, %v; want count 1", o.result.Body, o.err)
 			}

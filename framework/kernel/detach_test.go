@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // shop is a script whose POST handler waits for a password hash between reading and writing.
@@ -114,7 +115,7 @@ func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 		return nil
 	})
 	slow := s.start("c", "POST")
-	until(t, "the slow call is running", func() bool { return s.Slots() == 1 })
+	testenv.Until(t, "the slow call is running", func() bool { return s.Slots() == 1 })
 	s.must(t, "c", "GET")
 	s.publish(t, 2, shop)
 	if n := s.mustCount(t, "c", "GET"); n != 0 {
@@ -184,7 +185,7 @@ end`)
 		t.Errorf("count = %d, want 1", n)
 	}
 	put := s.start("c", "PUT")
-	until(t, "the next writer waits", func() bool { return s.Detached("c") == 2 })
+	testenv.Until(t, "the next writer waits", func() bool { return s.Detached("c") == 2 })
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
 		t.Errorf("count = %d, want 1", n)
 	}
@@ -291,7 +292,7 @@ func TestWaitingCallsAreLimited(t *testing.T) {
 	}
 	for n := range all { // release the calls one by one, because this many concurrent hashes would be rejected
 		p.end <- struct{}{}
-		until(t, "one more call finishes", func() bool {
+		testenv.Until(t, "one more call finishes", func() bool {
 			finished := 0
 			for _, c := range all {
 				finished += len(c)
@@ -322,7 +323,7 @@ func TestSlowLoadingScriptDetachesLate(t *testing.T) {
 		slow := s.start("c", "POST")
 		await(t, p.began)
 		page := s.start("c", "GET")
-		until(t, "the next call is queued or done", func() bool { return s.Queued("c") == 1 && c.loaded == 1 || len(page) == 1 })
+		testenv.Until(t, "the next call is queued or done", func() bool { return s.Queued("c") == 1 && c.loaded == 1 || len(page) == 1 })
 		if n := p.loads.Load(); n != c.loaded {
 			t.Errorf("a script that loads in %v was loaded %d times, want %d", c.load, n, c.loaded)
 		}

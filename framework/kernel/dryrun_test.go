@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const ordering = `
@@ -189,7 +190,7 @@ func TestTryEndsWithItsClient(t *testing.T) {
 		ctx, leave := context.WithCancel(t.Context())
 		ended := make(chan *model.DryRunResult, 1)
 		go func() { ended <- s.Try(ctx, kernel.DryRun{Call: model.Call{Object: object, Method: "GET"}}) }()
-		until(t, "the script is running", func() bool { return s.Slots() == 1 })
+		testenv.Until(t, "the script is running", func() bool { return s.Slots() == 1 })
 		leave()
 		await(t, ended)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // fakeServer responds to outgoing requests when the test supplies a response.
@@ -104,7 +105,7 @@ func TestFetchLimitPerObject(t *testing.T) {
 	for range limit {
 		_ = await(t, p.requests)
 	}
-	until(t, "the remaining calls have started", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 0 })
+	testenv.Until(t, "the remaining calls have started", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 0 })
 	last := s.start("other", "POST", how("read"))
 	if who := await(t, p.requests); who != "y" {
 		t.Errorf("an object has sent more than %d requests at once", limit)
@@ -130,7 +131,7 @@ func TestFetchAfterNestedChange(t *testing.T) {
 		t.Errorf("a read during the request got %d, want 0", n)
 	}
 	next := s.start("c", "PUT")
-	until(t, "the next call waits", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 1 })
+	testenv.Until(t, "the next call waits", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 1 })
 	p.responses <- "10"
 	if a, b := await(t, slow), await(t, next); a.err != nil || b.err != nil {
 		t.Fatal(a.err, b.err)
@@ -150,9 +151,9 @@ func TestFetchWaitsForCommits(t *testing.T) {
 	s.put(t, "c", fetching)
 	put := s.start("c", "PUT")
 	_ = await(t, g.entered)
-	until(t, "the call has left the mailbox", func() bool { return !s.Busy("c") })
+	testenv.Until(t, "the call has left the mailbox", func() bool { return !s.Busy("c") })
 	slow := s.start("c", "POST", how("read"))
-	until(t, "the call is waiting", func() bool { st, err := s.Status("c"); return err == nil && st.Running })
+	testenv.Until(t, "the call is waiting", func() bool { st, err := s.Status("c"); return err == nil && st.Running })
 	select {
 	case <-p.requests:
 		t.Error("a request was sent before the earlier change was stored")

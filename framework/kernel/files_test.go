@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // drive is a script that applies the file operations listed in the query and then returns the resulting files.
@@ -211,9 +212,9 @@ func TestFailedCommitOfFiles(t *testing.T) {
 	await(t, g.entered)
 	write := s.start("d", "POST", model.Field{Name: "ops", Value: "a=new b=2"})
 	await(t, g.entered)
-	until(t, "the write has left the mailbox", func() bool { return !s.Busy("d") })
+	testenv.Until(t, "the write has left the mailbox", func() bool { return !s.Busy("d") })
 	read := s.start("d", "GET")
-	until(t, "the read waits", func() bool { return s.Busy("d") })
+	testenv.Until(t, "the read waits", func() bool { return s.Busy("d") })
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	for _, c := range []<-chan outcome{write, read} {
 		if o := await(t, c); errs.From(o.err).HTTPStatus() != 503 {

@@ -207,9 +207,9 @@ function PUT() state.set("ran", true) end
 function DELETE() return { count = state.get("ran") and 1 or 0 } end`)
 	_ = s.start(object, "POST")
 	await(t, g.entered)
-	until(t, "the call has left the mailbox", func() bool { return !s.Busy(object) })
+	testenv.Until(t, "the call has left the mailbox", func() bool { return !s.Busy(object) })
 	held := s.start(object, "GET")
-	until(t, "the call runs", func() bool {
+	testenv.Until(t, "the call runs", func() bool {
 		st, err := s.Status(object)
 		return err == nil && st.Running && st.Queued == 0
 	})
@@ -241,16 +241,6 @@ func (s *station) start(name id.Object, method string, query ...model.Field) <-c
 		c <- outcome{r, err}
 	}()
 	return c
-}
-
-// until polls until a condition is true, or fails the test after a timeout.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // goroutine returns the ID of the current goroutine.

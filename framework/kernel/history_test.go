@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // snapshot returns a copy of an object's state.
@@ -104,7 +105,9 @@ function DELETE() for _, key in ipairs(state.keys()) do state.delete(key) end en
 		method string
 	}{{"c", "GET"}, {"large", "DELETE"}, {"c", "GET"}} {
 		calls = append(calls, s.start(next.object, next.method))
-		until(t, "the commit is pending or refused", func() bool { return s.Inflight("c")+s.Inflight("large") > i || len(calls[i]) > 0 })
+		testenv.Until(t, "the commit is pending or refused", func() bool {
+			return s.Inflight("c")+s.Inflight("large") > i || len(calls[i]) > 0
+		})
 		if len(calls[i]) > 0 {
 			break
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestConcurrentIncrementsAreAllCounted(t *testing.T) {
@@ -146,7 +147,7 @@ func TestFailedCommitDiscardsDependentCommits(t *testing.T) {
 	for range calls {
 		await(t, p.calls)
 	}
-	until(t, "all calls have run", func() bool { return !s.Busy("c") && s.Inflight("c") == 6 && s.Inflight("other") == 1 })
+	testenv.Until(t, "all calls have run", func() bool { return !s.Busy("c") && s.Inflight("c") == 6 && s.Inflight("other") == 1 })
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	for i, c := range calls {
 		if o := await(t, c); errs.From(o.err).HTTPStatus() != 503 {
@@ -197,7 +198,7 @@ func TestFailedCommitBeforeAQueuedCall(t *testing.T) {
 	await(t, g.entered)
 	release := s.holdMailbox(t, "c")
 	second := s.start("c", "GET")
-	until(t, "the second call waits", func() bool { return s.Queued("c") == 1 })
+	testenv.Until(t, "the second call waits", func() bool { return s.Queued("c") == 1 })
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	if o := await(t, first); errs.From(o.err).HTTPStatus() != 503 {
 		t.Errorf("got %v, want a 503", o.err)
@@ -238,7 +239,7 @@ func TestSlowStorage(t *testing.T) {
 		_, err = s.call("c", "PUT")
 		wantKind(t, err, errs.Unavailable)
 		g.verdict <- nil
-		until(t, "the read succeeds", func() bool {
+		testenv.Until(t, "the read succeeds", func() bool {
 			r, err := s.call("c", "PUT")
 			return err == nil && count(t, r) == 1
 		})
@@ -308,7 +309,7 @@ func TestCloseDrains(t *testing.T) {
 	await(t, g.entered)
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close(context.Background()) }()
-	until(t, "new calls are rejected", func() bool {
+	testenv.Until(t, "new calls are rejected", func() bool {
 		_, err := s.call("other", "PUT")
 		return errs.Is(err, errs.Unavailable) && errs.From(err).Code == "stopping"
 	})
@@ -339,7 +340,7 @@ func TestLargeCommitsAlternate(t *testing.T) {
 		inflight int
 	}{{"b", "POST", 1}, {"b", "GET", 2}, {"c", "GET", 1}, {"c", "POST", 2}} {
 		calls = append(calls, s.start(call.object, call.method))
-		until(t, "the call has run", func() bool { return s.Inflight(call.object) == call.inflight })
+		testenv.Until(t, "the call has run", func() bool { return s.Inflight(call.object) == call.inflight })
 	}
 	for n := range 5 {
 		g.verdict <- nil
@@ -350,7 +351,7 @@ func TestLargeCommitsAlternate(t *testing.T) {
 		order = append(order, batch...)
 		if n == 0 {
 			calls = append(calls, s.start("d", "GET"))
-			until(t, "the call has run", func() bool { return s.Inflight("d") == 1 })
+			testenv.Until(t, "the call has run", func() bool { return s.Inflight("d") == 1 })
 		}
 	}
 	g.verdict <- nil

@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestChains(t *testing.T) {
@@ -51,7 +52,7 @@ func TestFullMailboxIsBusy(t *testing.T) {
 	var calls []<-chan outcome
 	for range 3 { // each call leaves an unacknowledged commit
 		calls = append(calls, s.start("c", "GET"))
-		until(t, "the call has run", func() bool { return s.Inflight("c") == len(calls) })
+		testenv.Until(t, "the call has run", func() bool { return s.Inflight("c") == len(calls) })
 	}
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.Busy)
@@ -210,7 +211,7 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 		}()
 		spinning = append(spinning, c)
 	}
-	until(t, "all scripts have started, or one has ended", func() bool {
+	testenv.Until(t, "all scripts have started, or one has ended", func() bool {
 		for i := range spinners {
 			if !s.Busy(id.Object(fmt.Sprintf("spin%d", i))) {
 				return ended.Load() > 0
@@ -240,7 +241,7 @@ func TestOnSlowScript(t *testing.T) {
 	if notified.Load() > 0 {
 		t.Error("OnSlowScript was called for a short call")
 	}
-	until(t, "OnSlowScript is called", func() bool {
+	testenv.Until(t, "OnSlowScript is called", func() bool {
 		_, err := s.Invoke(t.Context(), model.Call{
 			Object: "c", Method: "POST", Query: []model.Field{{Name: "how", Value: "spin"}},
 			Deadline: time.Now().Add(100 * time.Millisecond),
@@ -268,7 +269,7 @@ end`)
 		await(t, p.began)
 	}
 	all = append(all, s.start("c", "POST"))
-	until(t, "the third call has arrived", func() bool { return s.Queued("c") == 1 || len(p.began) == 1 })
+	testenv.Until(t, "the third call has arrived", func() bool { return s.Queued("c") == 1 || len(p.began) == 1 })
 	if len(p.began) == 1 {
 		t.Error("three large calls wait at once")
 	}

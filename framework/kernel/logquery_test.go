@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const diary = `
@@ -101,7 +102,7 @@ func TestLogQueryWaitsForPendingCommits(t *testing.T) {
 	note := s.start("diary", "POST", field("n", "1"))
 	await(t, g.entered)
 	query := s.start("diary", "GET")
-	until(t, "the query runs", func() bool { return s.Busy("diary") })
+	testenv.Until(t, "the query runs", func() bool { return s.Busy("diary") })
 	if got := s.mustCount(t, "c", "PUT"); got != 0 { // this call needs the only slot
 		t.Errorf("the other object's count = %d, want 0", got)
 	}
@@ -146,9 +147,9 @@ func TestLogQueryAfterAFailedCommit(t *testing.T) {
 	s.put(t, "diary", diary)
 	note := s.start("diary", "POST", field("n", "1"))
 	await(t, g.entered)
-	until(t, "the call has left the mailbox", func() bool { return !s.Busy("diary") })
+	testenv.Until(t, "the call has left the mailbox", func() bool { return !s.Busy("diary") })
 	query := s.start("diary", "GET")
-	until(t, "the query runs", func() bool { return s.Busy("diary") })
+	testenv.Until(t, "the query runs", func() bool { return s.Busy("diary") })
 	g.verdict <- errs.New(errs.Unavailable, "", "disk full")
 	for _, c := range []<-chan outcome{note, query} {
 		if o := await(t, c); errs.From(o.err).HTTPStatus() != 503 {

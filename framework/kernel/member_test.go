@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // changes is a script that applies a list of operations: +KEY sets a key, -KEY deletes a key, fNAME writes a file and
@@ -284,9 +285,9 @@ func TestYield(t *testing.T) {
 	m.Open("other", 1)
 	release := m.holdMailbox(t, "other")
 	runs := m.start("slow", "GET")
-	until(t, "the call waits for the other object", func() bool { return m.Awaits("slow") })
+	testenv.Until(t, "the call waits for the other object", func() bool { return m.Awaits("slow") })
 	waits := m.start("slow", "PUT")
-	until(t, "a call waits", func() bool { return m.Queued("slow") == 1 })
+	testenv.Until(t, "a call waits", func() bool { return m.Queued("slow") == 1 })
 
 	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
@@ -307,7 +308,7 @@ func TestYield(t *testing.T) {
 		}
 		yielded <- tip
 	}()
-	until(t, "Yield waits", func() bool { return m.Queued("slow") == 1 })
+	testenv.Until(t, "Yield waits", func() bool { return m.Queued("slow") == 1 })
 	release()
 	if o := await(t, runs); o.err != nil {
 		t.Errorf("the running call failed: %v", o.err)

@@ -21,6 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // native is a Program written in Go, so that a test can control when a call continues.
@@ -174,7 +175,7 @@ function PATCH() pcall(objects.call, "b", "GET") log.info("after") end`)
 			write := s.start("a", "GET")
 			await(t, g.entered)
 			nested := s.start("a", "PATCH")
-			until(t, "the second call waits without a slot", func() bool { return s.Busy("a") && s.Slots() == 0 })
+			testenv.Until(t, "the second call waits without a slot", func() bool { return s.Busy("a") && s.Slots() == 0 })
 			select {
 			case <-ran:
 				t.Fatal("the other object was called before the commit was durable")
@@ -344,7 +345,7 @@ func TestNestedDeadline(t *testing.T) {
 	s.put(t, "a", `function GET() objects.call("b", "POST", { how = "spin" }) end`)
 	_, err := s.call("a", "GET")
 	wantTimeout(t, err)
-	until(t, "both have ended", func() bool { return !s.Busy("a") && !s.Busy("b") && s.Slots() == 0 })
+	testenv.Until(t, "both have ended", func() bool { return !s.Busy("a") && !s.Busy("b") && s.Slots() == 0 })
 	if got := s.mustCount(t, "b", "GET"); got != 1 {
 		t.Errorf("count = %d, want 1", got)
 	}
@@ -432,7 +433,7 @@ function PATCH() return nil, select(2, objects.call("far", "GET")) end`)
 	write := s.start("a", "GET")
 	await(t, g.entered)
 	nested := s.start("a", "PATCH")
-	until(t, "the second call waits without a slot", func() bool { return s.Busy("a") && s.Slots() == 0 })
+	testenv.Until(t, "the second call waits without a slot", func() bool { return s.Busy("a") && s.Slots() == 0 })
 	select {
 	case <-e.calls:
 		t.Fatal("the call was forwarded before the commit was durable")
@@ -467,7 +468,7 @@ func TestCloseDrainsNestedCalls(t *testing.T) {
 	<-began
 	closed := make(chan error, 1)
 	go func() { closed <- s.Close(context.Background()) }()
-	until(t, "new calls are rejected", func() bool { _, err := s.call("a", "PUT"); return err != nil })
+	testenv.Until(t, "new calls are rejected", func() bool { _, err := s.call("a", "PUT"); return err != nil })
 	close(hold)
 	if o := await(t, call); o.err != nil {
 		t.Errorf("the running call ended with %v", o.err)

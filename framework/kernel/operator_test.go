@@ -21,6 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // write uploads a file the way the API does: it checks the preconditions, stages the content and stores the file.
@@ -199,7 +200,7 @@ func TestOperatorChangeIsQueued(t *testing.T) {
 	held := s.hold(t, g, "a")
 	late := make(chan error, 1)
 	go func() { late <- s.SetState(context.Background(), set("k", "1")) }()
-	until(t, "the change waits", func() bool { st, err := s.Status("a"); return err == nil && st.Queued == 1 })
+	testenv.Until(t, "the change waits", func() bool { st, err := s.Status("a"); return err == nil && st.Queued == 1 })
 	busy := s.SetState(t.Context(), set("k", "2"))
 	if e := errs.From(busy); e == nil || e.Kind != errs.Busy || e.RetryAfter <= 0 {
 		t.Errorf("SetState with a full mailbox: got %v, want Busy with RetryAfter", busy)
@@ -208,7 +209,7 @@ func TestOperatorChangeIsQueued(t *testing.T) {
 	if err := errors.Join(await(t, late), await(t, held).err); err != nil {
 		t.Errorf("the queued change or the earlier call failed: %v", err)
 	}
-	until(t, "nothing runs", func() bool { st, err := s.Status("a"); return err == nil && !st.Running })
+	testenv.Until(t, "nothing runs", func() bool { st, err := s.Status("a"); return err == nil && !st.Running })
 	idle := model.Status{Warm: true, Usage: model.Usage{HasState: true, State: 66}}
 	if st, err := s.Status("a"); err != nil || !reflect.DeepEqual(st, idle) {
 		t.Errorf("Status of an idle object = %+v, %v", st, err)

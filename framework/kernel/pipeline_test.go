@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // fillPipeline starts calls to a counter: one call whose commit blocks in storage, enough calls to put a second batch
@@ -19,7 +20,7 @@ func fillPipeline(t *testing.T, s *station, g *commitGate) (calls []<-chan outco
 	s.put(t, "c", counter)
 	for n := range 1 + kernel.MinSecondBatch + 2 {
 		calls = append(calls, s.start("c", "GET"))
-		until(t, "the call has run", func() bool { return s.Inflight("c") == n+1 })
+		testenv.Until(t, "the call has run", func() bool { return s.Inflight("c") == n+1 })
 	}
 	if n := len(await(t, g.entered)); n != 1 {
 		t.Fatalf("the first batch has %d commits, want 1", n)
@@ -93,7 +94,7 @@ func TestReloadWaitsForCommitsInFlight(t *testing.T) {
 	}
 	await(t, g.entered) // the second batch is not stored yet
 	next := s.start("c", "GET")
-	until(t, "the next call has started", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.MinSecondBatch })
+	testenv.Until(t, "the next call has started", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.MinSecondBatch })
 	g.verdict <- nil
 	g.verdict <- nil
 	if o := await(t, next); o.err != nil || count(t, o.result) != 1+kernel.MinSecondBatch+1 {

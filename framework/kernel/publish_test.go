@@ -8,6 +8,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestPublish checks that a repeatedly published version is stored only once, and that the newest version is in service.
@@ -37,7 +38,7 @@ func TestInternalWorkGoesFirst(t *testing.T) {
 	waits := func() {
 		t.Helper()
 		queued++
-		until(t, "the task is queued", func() bool { return s.Queued("c") == queued })
+		testenv.Until(t, "the task is queued", func() bool { return s.Queued("c") == queued })
 	}
 	calls := []<-chan outcome{s.start("c", "GET")}
 	waits()

@@ -39,7 +39,7 @@ func TestWeightMatchesHeap(t *testing.T) {
 				}
 			}
 			var counted int
-			until(t, "all objects are idle", func() bool {
+			testenv.Until(t, "all objects are idle", func() bool {
 				_, counted = s.Warm(numbered(0))
 				return counted > 0 && s.Inflight(numbered(objects-1)) == 0
 			})
@@ -77,7 +77,7 @@ func TestManyObjectsStayWithinBudget(t *testing.T) {
 			t.Fatalf("object %d: %q, %v", i, r.Body, err)
 		}
 	}
-	until(t, "the cache is within its budget", func() bool { _, all := s.Warm(numbered(0)); return all <= budget+smallObject })
+	testenv.Until(t, "the cache is within its budget", func() bool { _, all := s.Warm(numbered(0)); return all <= budget+smallObject })
 	if warm, all := s.Warm(numbered(0)); warm || all == 0 {
 		t.Errorf("first object warm = %v, cache size = %d; want a cold object and a nonempty cache", warm, all)
 	}
@@ -104,7 +104,7 @@ func TestWarmObjectsAreSmall(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	until(t, "the last object is idle", func() bool { return !s.Busy(numbered(objects - 1)) })
+	testenv.Until(t, "the last object is idle", func() bool { return !s.Busy(numbered(objects - 1)) })
 	each := (heap() - before) / objects // includes the test's storage
 	warm, counted := s.Warm(numbered(0))
 	t.Logf("a warm object takes %d bytes, and counts as %d", each, counted/objects)

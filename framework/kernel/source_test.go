@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestWithdraw checks that a withdrawn object rejects all calls, including queued ones, and keeps its state.
@@ -27,7 +28,7 @@ func TestWithdraw(t *testing.T) {
 	}()
 	await(t, entered)
 	waiting := s.start("c", "GET")
-	until(t, "the call waits", func() bool { return s.Queued("c") == 1 })
+	testenv.Until(t, "the call waits", func() bool { return s.Queued("c") == 1 })
 	s.Withdraw("c")
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.NotFound)

@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestQueuedCallsWaitForStorage checks that queued calls that have run but are waiting for storage each fail at their
@@ -72,7 +73,7 @@ func TestFreeMailboxUsesCallersGoroutine(t *testing.T) {
 	}
 	release := s.holdMailbox(t, "c")
 	go func() {
-		until(t, "the task is queued", func() bool { return s.Queued("c") == 1 })
+		testenv.Until(t, "the task is queued", func() bool { return s.Queued("c") == 1 })
 		release()
 	}()
 	if runs("c") {

@@ -32,7 +32,7 @@ func TestStateValuesReadTheSameEverywhere(t *testing.T) {
 		}
 		check("in the same call", "POST")
 		check("warm", "GET")
-		until(t, "the object is idle", func() bool { warm, _ := s.Warm("v"); return warm && !s.Busy("v") })
+		testenv.Until(t, "the object is idle", func() bool { warm, _ := s.Warm("v"); return warm && !s.Busy("v") })
 		s.Cool("v")
 		if warm, _ := s.Warm("v"); warm {
 			rt.Fatal("the object was not evicted")

@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // smallObject is an upper bound on the memory, in bytes, of a warm object that has little state.
@@ -41,7 +42,7 @@ func TestDurableCommitsAreReleased(t *testing.T) {
 	if _, err := s.call("heavy", "GET"); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the commit is acknowledged", func() bool { return s.Inflight("heavy") == 0 })
+	testenv.Until(t, "the commit is acknowledged", func() bool { return s.Inflight("heavy") == 0 })
 	if n := s.Kept("heavy"); n > 1000 {
 		t.Errorf("%d bytes of a durable commit are kept", n)
 	}
@@ -54,7 +55,7 @@ func TestLRUEviction(t *testing.T) {
 	probe := newStation(t, limits, nil)
 	probe.put(t, "a", counter)
 	probe.mustCount(t, "a", "PUT")
-	until(t, "the object is idle", func() bool { warm, _ := probe.Warm("a"); return warm })
+	testenv.Until(t, "the object is idle", func() bool { warm, _ := probe.Warm("a"); return warm })
 	_, one := probe.Warm("a")
 	limits.Warm = 2*one + one/2 // three objects fit, because the largest does not count
 
@@ -64,10 +65,10 @@ func TestLRUEviction(t *testing.T) {
 	}
 	for _, n := range []id.Object{"a", "b", "c", "a", "d"} {
 		s.mustCount(t, n, "PUT")
-		until(t, "the object is idle", func() bool { warm, _ := s.Warm(n); return warm })
+		testenv.Until(t, "the object is idle", func() bool { warm, _ := s.Warm(n); return warm })
 	}
 	for n, want := range map[id.Object]bool{"a": true, "b": false, "c": true, "d": true} {
-		until(t, fmt.Sprintf("%s is warm: %v", n, want), func() bool { warm, _ := s.Warm(n); return warm == want })
+		testenv.Until(t, fmt.Sprintf("%s is warm: %v", n, want), func() bool { warm, _ := s.Warm(n); return warm == want })
 	}
 }
 
@@ -117,9 +118,9 @@ func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 	s.put(t, "c", counter)
 	first := s.start("c", "GET")
 	await(t, g.entered)
-	until(t, "the mailbox is empty", func() bool { return s.Inflight("c") == 1 && !s.Busy("c") })
+	testenv.Until(t, "the mailbox is empty", func() bool { return s.Inflight("c") == 1 && !s.Busy("c") })
 	second := s.start("c", "GET")
-	until(t, "the second call has run", func() bool { return s.Inflight("c") == 2 && !s.Busy("c") })
+	testenv.Until(t, "the second call has run", func() bool { return s.Inflight("c") == 2 && !s.Busy("c") })
 	g.verdict <- nil
 	g.verdict <- nil
 	for want, c := range []<-chan outcome{first, second} {
@@ -127,7 +128,7 @@ func TestUnacknowledgedCommitsKeepAnObjectWarm(t *testing.T) {
 			t.Errorf("got %s, %v; want %d", o.result.Body, o.err, want+1)
 		}
 	}
-	until(t, "the object is cold", func() bool { warm, all := s.Warm("c"); return !warm && all == 0 })
+	testenv.Until(t, "the object is cold", func() bool { warm, all := s.Warm("c"); return !warm && all == 0 })
 }
 
 // TestNothingIsLostByEviction increments counters in many objects, some through nested calls, while only ten objects
@@ -185,5 +186,5 @@ func TestNothingIsLostByEviction(t *testing.T) {
 		}
 	}
 	_, all := s.Warm(numbered(0))
-	until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm+smallObject })
+	testenv.Until(t, "the cache is within its budget", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm+smallObject })
 }

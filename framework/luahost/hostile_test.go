@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
@@ -72,11 +71,7 @@ func TestHostile(t *testing.T) {
 			t.Errorf("%s\n got line %d (%s)", c.body, err.Line, err.Traceback)
 		}
 	}
-	for end := time.Now().Add(testenv.Patience); runtime.NumGoroutine() > goroutines; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("%d goroutines before, %d after", goroutines, runtime.NumGoroutine())
-		}
-	}
+	testenv.Until(t, "the scripts' goroutines have ended", func() bool { return runtime.NumGoroutine() <= goroutines })
 }
 
 func TestBelowTheLimits(t *testing.T) {

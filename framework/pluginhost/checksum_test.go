@@ -74,12 +74,12 @@ func TestChecksumIsCheckedAtEachStart(t *testing.T) {
 	t.Cleanup(sup.Stop)
 	put(t, spec.Command.Path, wrong)
 	kill(t, sup.Status().PID, syscall.SIGKILL)
-	until(t, "the status has both checksums", func() bool { return both(sup.Status().Problem) })
+	testenv.Until(t, "the status has both checksums", func() bool { return both(sup.Status().Problem) })
 	if s.Up() || sup.Status().PID != 0 {
 		t.Errorf("the plugin is up: %+v", sup.Status())
 	}
 	put(t, spec.Command.Path, right)
-	until(t, "the right program serves", func() bool { return s.Up() && sup.Status().PID != 0 })
+	testenv.Until(t, "the right program serves", func() bool { return s.Up() && sup.Status().PID != 0 })
 	if _, err := os.Stat(ran); err == nil {
 		t.Error("the wrong program was run")
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // startCluster starts the cluster plugin of a new station.
@@ -33,7 +34,7 @@ func startCluster(t *testing.T, h *pluginhost.Host) (*pluginhost.Cluster, *plugi
 func change(t *testing.T, c cluster.Store, value string) {
 	t.Helper()
 	put := cluster.Change{ID: value, Put: map[string]json.RawMessage{"k": json.RawMessage(value)}}
-	until(t, "k is set to "+value, func() bool {
+	testenv.Until(t, "k is set to "+value, func() bool {
 		out, err := c.Change(t.Context(), put)
 		if err != nil && !errs.Is(err, errs.Unavailable) {
 			t.Fatal(err)
@@ -75,7 +76,7 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 			t.Errorf("the follower received %v", news)
 		}
 	}
-	until(t, "a is the leader and b follows it", func() bool {
+	testenv.Until(t, "a is the leader and b follows it", func() bool {
 		one, err := a.Status(t.Context())
 		other, err2 := b.Status(t.Context())
 		return err == nil && err2 == nil && one.Leads && other.Follows && other.Leader == "a" && len(other.Members) == 2

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // status returns the status of the host's only plugin.
@@ -27,9 +28,11 @@ func TestUnhealthyPluginKeepsRunning(t *testing.T) {
 	h := newHost(t)
 	var s pluginhost.Storage
 	pid := supervise(t, h, "unhealthy", s.Use(config)).Status().PID
-	until(t, "the status has the problem", func() bool { return status(t, h).Problem == "The disk is full." })
+	testenv.Until(t, "the status has the problem", func() bool { return status(t, h).Problem == "The disk is full." })
 	began := time.Now()
-	until(t, "more than three pings have passed", func() bool { return status(t, h).LastSeen.After(began.Add(3500 * time.Millisecond)) })
+	testenv.Until(t, "more than three pings have passed", func() bool {
+		return status(t, h).LastSeen.After(began.Add(3500 * time.Millisecond))
+	})
 	if st := status(t, h); st.PID != pid || st.Restarts != 0 || st.Healthy() || !s.Up() {
 		t.Errorf("status = %+v, want process %d, unhealthy and not restarted", st, pid)
 	}
@@ -47,7 +50,7 @@ func TestLastProblemIsKept(t *testing.T) {
 		time.Since(st.Since) > time.Minute || st.Since.IsZero() {
 		t.Errorf("initial status = %+v, want healthy without a last problem", st)
 	}
-	until(t, "the problem is resolved", func() bool {
+	testenv.Until(t, "the problem is resolved", func() bool {
 		st := status(t, h)
 		return st.LastProblem != "" && st.Problem == ""
 	})
@@ -83,8 +86,8 @@ func TestProblemStaysUntilThePluginIsUp(t *testing.T) {
 	var s pluginhost.Storage
 	sup := supervise(t, h, "slow", s.Use(config))
 	kill(t, sup.Status().PID, syscall.SIGKILL)
-	until(t, "the plugin is down", func() bool { return status(t, h).PID == 0 })
-	until(t, "the plugin is up again", func() bool {
+	testenv.Until(t, "the plugin is down", func() bool { return status(t, h).PID == 0 })
+	testenv.Until(t, "the plugin is up again", func() bool {
 		st := status(t, h)
 		if st.PID == 0 && !strings.Contains(st.Problem, "killed") {
 			t.Fatalf("status = %+v, want the reason why the plugin is down", st)
@@ -121,12 +124,12 @@ func TestFailedPings(t *testing.T) {
 	supervise(t, h, "pings fail", s.Use(config))
 	supervise(t, patient, "two pings of three fail", s2.Use(config))
 	var st pluginhost.Status
-	until(t, "the plugin is restarted", func() bool { st = status(t, h); return st.Restarts >= 1 })
+	testenv.Until(t, "the plugin is restarted", func() bool { st = status(t, h); return st.Restarts >= 1 })
 	if took := time.Since(began); took < 3*time.Second || !strings.Contains(st.LastProblem, "3 pings in a row failed") {
 		t.Errorf("after %v: status = %+v, want a restart after three pings", took, st)
 	}
 
-	until(t, "two series of pings have failed", func() bool {
+	testenv.Until(t, "two series of pings have failed", func() bool {
 		st := status(t, patient)
 		return time.Since(st.Since) > 6500*time.Millisecond
 	})

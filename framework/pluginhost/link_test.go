@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/kernelside"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestBrokenLinkIsReplaced checks that a plugin whose link breaks is replaced even if it still responds to pings, and that its pending
@@ -33,7 +34,7 @@ func TestBrokenLinkIsReplaced(t *testing.T) {
 	if !errs.Is(err, errs.Unknown) || !strings.Contains(err.Error(), "malformed frame") {
 		t.Errorf("commit: got %v, want kind %v and the reason", err, errs.Unknown)
 	}
-	until(t, "another process serves", func() bool {
+	testenv.Until(t, "another process serves", func() bool {
 		st := sup.Status()
 		return st.Restarts == 1 && st.PID != 0 && st.PID != before
 	})

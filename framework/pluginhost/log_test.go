@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // logBuffer collects log output.
@@ -59,7 +60,7 @@ func TestPluginLogs(t *testing.T) {
 		`level=INFO msg="a line of text" plugin=fake`,
 		`level=INFO msg="long long `,
 	} {
-		until(t, want, func() bool { return len(log.lines(want)) > 0 })
+		testenv.Until(t, want, func() bool { return len(log.lines(want)) > 0 })
 	}
 	for _, line := range log.lines("") {
 		if len(line) > 9<<10 {
@@ -77,12 +78,12 @@ func TestPanicIsLogged(t *testing.T) {
 	var s pluginhost.Storage
 	sup := supervise(t, h, "crash", s.Use(config))
 	_ = stored(&s, commit("a"))
-	until(t, "another process serves", func() bool { return sup.Status().Restarts == 1 && s.Up() })
+	testenv.Until(t, "another process serves", func() bool { return sup.Status().Restarts == 1 && s.Up() })
 	for _, want := range []string{
 		`level=ERROR msg="panic: on purpose" plugin=fake`, `level=ERROR msg="\tin two lines" plugin=fake`,
 		`level=ERROR msg="goroutine `, `fakeplugin_test.go:`,
 	} {
-		until(t, want, func() bool { return len(log.lines(want)) > 0 })
+		testenv.Until(t, want, func() bool { return len(log.lines(want)) > 0 })
 	}
 	if !strings.Contains(sup.Status().LastProblem, "exit status 2") {
 		t.Errorf("status = %+v, want exit status 2", sup.Status())
@@ -94,7 +95,7 @@ func TestLogRateLimit(t *testing.T) {
 	h, log := newLoggingHost(t)
 	var s pluginhost.Storage
 	sup := supervise(t, h, "floods the log", s.Use(config))
-	until(t, "the plugin starts writing", func() bool { return len(log.lines("flood 0")) > 0 })
+	testenv.Until(t, "the plugin starts writing", func() bool { return len(log.lines("flood 0")) > 0 })
 	sup.Stop() // returns once all of the plugin's output has been read
 	n := len(log.lines(`msg="flood`))
 	if n < 1000 || n > 5000 {

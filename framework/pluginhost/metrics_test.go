@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestReports checks that a plugin that hangs or reports invalid metrics causes an error only in its own report, and that a hang
@@ -22,7 +23,7 @@ func TestReports(t *testing.T) {
 	supervise(t, h, "invalid metrics", c.Use(config)).Status()
 	var reports []pluginhost.Report
 	// On a busy machine, two seconds may not be enough even for a responsive plugin.
-	until(t, "the responsive plugins report in time", func() bool {
+	testenv.Until(t, "the responsive plugins report in time", func() bool {
 		began := time.Now()
 		reports = h.Reports(t.Context())
 		if took := time.Since(began); took < 2*time.Second || took > 20*time.Second {
@@ -58,7 +59,7 @@ func TestReportsWhileDown(t *testing.T) {
 		return up(ctx, p)
 	}
 	kill(t, supervise(t, h, "ok", use).Status().PID, syscall.SIGKILL)
-	until(t, "the plugin is down", func() bool { return status(t, h).PID == 0 })
+	testenv.Until(t, "the plugin is down", func() bool { return status(t, h).PID == 0 })
 	for tries := 1; ; tries++ {
 		began := time.Now()
 		r := h.Reports(t.Context())

@@ -113,16 +113,7 @@ func gone(pid int) bool { return slices.Contains([]string{"", "Z", "X"}, state(p
 func freeze(t *testing.T, pid int) {
 	t.Helper()
 	kill(t, pid, syscall.SIGSTOP)
-	until(t, "the process is frozen", func() bool { return state(pid) == "T" })
-}
-
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	testenv.Until(t, "the process is frozen", func() bool { return state(pid) == "T" })
 }
 
 func kill(t *testing.T, pid int, sig syscall.Signal) {
@@ -161,7 +152,7 @@ func TestKilledPluginIsReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		kill(t, before.PID, syscall.SIGKILL)
-		until(t, "a new process is serving", func() bool {
+		testenv.Until(t, "a new process is serving", func() bool {
 			st := sup.Status()
 			return st.Restarts == i+1 && st.PID != 0 && s.Up()
 		})
@@ -217,7 +208,7 @@ func TestDeathDuringCommitIsUnknown(t *testing.T) {
 	sup := supervise(t, newHost(t), "hangs in a commit", s.Use(c))
 	result := make(chan error, 1)
 	go func() { result <- stored(&s, commit("a"))[0] }()
-	until(t, "the plugin commits", func() bool {
+	testenv.Until(t, "the plugin commits", func() bool {
 		_, err := os.Stat(filepath.Join(c.DataDir, "committing"))
 		return err == nil
 	})
@@ -238,7 +229,7 @@ func TestFrozenPluginIsReplaced(t *testing.T) {
 	sup := supervise(t, newHost(t), "ok", s.Use(config))
 	before := sup.Status().PID
 	freeze(t, before)
-	until(t, "a new process is serving", func() bool {
+	testenv.Until(t, "a new process is serving", func() bool {
 		st := sup.Status()
 		return st.Restarts == 1 && st.PID != 0 && st.PID != before
 	})
@@ -265,7 +256,7 @@ func TestFrozenInConfigureIsReplaced(t *testing.T) {
 	}
 	sup := supervise(t, newHost(t), "ok", use)
 	kill(t, sup.Status().PID, syscall.SIGKILL)
-	until(t, "a third process serves", func() bool { return len(pids) == 3 && s.Up() })
+	testenv.Until(t, "a third process serves", func() bool { return len(pids) == 3 && s.Up() })
 	<-pids
 	if frozen := <-pids; !gone(frozen) {
 		t.Errorf("the frozen process %d is still running", frozen)
@@ -283,7 +274,7 @@ func TestPanicInAHandlerIsAnError(t *testing.T) {
 		t.Errorf("Load: %v, want kind %v without a stack", err, errs.Internal)
 	}
 	for _, method := range []string{"storage.Commit", "/Load"} {
-		until(t, "the log has the stack of "+method, func() bool {
+		testenv.Until(t, "the log has the stack of "+method, func() bool {
 			return slices.ContainsFunc(log.lines("fakeplugin_test.go:"), func(line string) bool { return strings.Contains(line, method) })
 		})
 	}
@@ -383,12 +374,12 @@ func TestPluginIsReplacedWhenServeReturns(t *testing.T) {
 	})
 	reason := errors.New("the listener failed")
 	fail <- reason
-	until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 1 && sup.Status().PID != 0 })
+	testenv.Until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 1 && sup.Status().PID != 0 })
 	if len(down) != 1 || !errors.Is(down[0], reason) {
 		t.Errorf("Down was called with %v", down)
 	}
 	fail <- nil
-	until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 2 && sup.Status().PID != 0 })
+	testenv.Until(t, "a new process is serving", func() bool { return sup.Status().Restarts == 2 && sup.Status().PID != 0 })
 	if len(down) != 2 || !strings.Contains(down[1].Error(), "stopped serving unexpectedly") {
 		t.Errorf("Down was called with %v", down)
 	}
@@ -436,7 +427,7 @@ func TestPluginsExitWithKernel(t *testing.T) {
 			}
 			kill(t, cmd.Process.Pid, syscall.SIGKILL)
 			began := time.Now()
-			until(t, "the plugin exits", func() bool { return gone(pid) })
+			testenv.Until(t, "the plugin exits", func() bool { return gone(pid) })
 			t.Logf("the plugin exited %v after its kernel", time.Since(began))
 		})
 	}

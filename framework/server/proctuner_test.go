@@ -2,10 +2,10 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"runtime"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -30,11 +30,7 @@ func TestProcTuner(t *testing.T) {
 	go func() { p.Run(ctx); close(ended) }()
 	await := func(n int, when string) {
 		t.Helper()
-		for limit := time.Now().Add(testenv.Patience); runtime.GOMAXPROCS(0) != n; time.Sleep(time.Millisecond) {
-			if time.Now().After(limit) {
-				t.Fatalf("%s: GOMAXPROCS is %d, want %d", when, runtime.GOMAXPROCS(0), n)
-			}
-		}
+		testenv.Until(t, fmt.Sprintf("GOMAXPROCS is %d (%s)", n, when), func() bool { return runtime.GOMAXPROCS(0) == n })
 	}
 	await(half, "idle")
 	p.Needed()

@@ -81,11 +81,7 @@ func TestNoEffectsWithoutLease(t *testing.T) {
 	}
 	before := checks.Load()
 	call("POST")
-	for began := time.Now(); checks.Load() == before && requests.Load() == 0; time.Sleep(time.Millisecond) {
-		if time.Since(began) > testenv.Patience {
-			t.Fatal("the scheduler did not look at the job")
-		}
-	}
+	testenv.Until(t, "the scheduler looks at the job", func() bool { return checks.Load() != before || requests.Load() > 0 })
 	s.stopJobs() // waits for a request that has started
 	if n := requests.Load(); n != 0 {
 		t.Errorf("the station sent %d requests", n)

@@ -58,7 +58,7 @@ func TestLeaderCloses(t *testing.T) {
 		s := newThree(t)
 		began := time.Now()
 		s.at("a").node.Load().close()
-		s.until(time.Second, "there is a new leader", func() bool { return s.status("b").Leads || s.status("c").Leads })
+		s.within(time.Second, "there is a new leader", func() bool { return s.status("b").Leads || s.status("c").Leads })
 		t.Logf("leadership was transferred after %v", time.Since(began))
 	})
 }

@@ -59,11 +59,11 @@ func newThree(t *testing.T) *stations {
 			if err := a.SetMember(t.Context(), cluster.Member{ID: id, Votes: votes}); err != nil {
 				t.Fatal(err)
 			}
-			s.until(time.Second, id+" follows", func() bool { return s.status(id).Follows })
+			s.within(time.Second, id+" follows", func() bool { return s.status(id).Follows })
 		}
 	}
 	for _, id := range []string{"b", "c"} { // a station does not vote for a peer until it knows that the peer is a voter
-		s.until(time.Second, id+" knows the voters", func() bool {
+		s.within(time.Second, id+" knows the voters", func() bool {
 			servers := s.at(id).node.Load().raft.GetConfiguration().Configuration().Servers
 			return len(servers) == 3 && !slices.ContainsFunc(servers, func(s raft.Server) bool { return s.Suffrage != raft.Voter })
 		})
@@ -118,13 +118,11 @@ func (s *stations) ids() (ids []string) {
 	return ids
 }
 
-// until waits up to the given duration for a condition to become true.
-func (s *stations) until(most time.Duration, what string, done func() bool) {
+// within checks that a condition becomes true within a limit of simulated time.
+func (s *stations) within(limit time.Duration, what string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(most); !done(); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(end) {
-			s.Fatalf("timed out after %v waiting until %s", most, what)
-		}
+	if took := testenv.Until(s, what, done); took > limit {
+		s.Fatalf("it took %v until %s, want at most %v", took, what, limit)
 	}
 }
 
@@ -133,7 +131,7 @@ func (s *stations) status(id string) cluster.Status { return s.at(id).node.Load(
 // leader waits up to 5 s for a leader and returns its ID.
 func (s *stations) leader() (leader string) {
 	s.Helper()
-	s.until(5*time.Second, "there is a leader", func() bool {
+	s.within(5*time.Second, "there is a leader", func() bool {
 		for _, id := range s.ids() {
 			if s.status(id).Leads {
 				leader = id
@@ -157,7 +155,7 @@ func (s *stations) put(value int) {
 // knows waits until a station has the given value of k.
 func (s *stations) knows(id string, value int) {
 	s.Helper()
-	s.until(time.Second, fmt.Sprintf("%s knows that k is %d", id, value), func() bool {
+	s.within(time.Second, fmt.Sprintf("%s knows that k is %d", id, value), func() bool {
 		news, _ := s.at(id).state.Since(0)
 		return string(news.Items["k"].Value) == fmt.Sprint(value)
 	})

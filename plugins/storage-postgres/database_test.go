@@ -21,6 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage/kv"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // shortTimeout is for tests that wait for the timeout to expire. It is still long enough for the other requests to succeed on a heavily
@@ -72,15 +73,6 @@ func wantStored(t *testing.T, url, key, want string) {
 	t.Helper()
 	if got := stored(t, url, key); got != want {
 		t.Fatalf("%s = %q, want %q", key, got, want)
-	}
-}
-
-func until(t *testing.T, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(2 * time.Minute); !done(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
 	}
 }
 
@@ -208,7 +200,7 @@ func TestSeveralHosts(t *testing.T) {
 	setReadOnly := func(s *pgtest.Server, value string) {
 		url := s.URL("postgres")
 		pgtest.Exec(t, url, `ALTER SYSTEM SET default_transaction_read_only = `+value, `SELECT pg_reload_conf()`)
-		until(t, "the setting applies", func() bool { return pgtest.Query[string](t, url, `SHOW transaction_read_only`) == value })
+		testenv.Until(t, "the setting applies", func() bool { return pgtest.Query[string](t, url, `SHOW transaction_read_only`) == value })
 	}
 	must(t, connect(t, first.URL("postgres")).Close()) // creates the tables
 	setReadOnly(first, "on")
@@ -246,7 +238,7 @@ func TestCanceledWaitForReplica(t *testing.T) {
 	db := connect(t, url, "timeout", "5m")
 	pgtest.Exec(t, url, `ALTER SYSTEM SET synchronous_standby_names = 'absent'`, `SELECT pg_reload_conf()`)
 	var err error
-	until(t, "a commit waits for the replica", func() bool {
+	testenv.Until(t, "a commit waits for the replica", func() bool {
 		result := make(chan error, 1)
 		go func() { result <- put(db, "a", "1") }()
 		for len(result) == 0 {

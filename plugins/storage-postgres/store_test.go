@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func openStore(t *testing.T, url string) *kv.Store {
@@ -49,7 +50,7 @@ func TestRoundTrips(t *testing.T) {
 	sequence := uint64(0)
 	// Retry until a batch has the expected count. The first batch needs extra round trips to prepare statements, and background work can
 	// add round trips to any batch.
-	until(t, "a batch takes three round trips", func() bool {
+	testenv.Until(t, "a batch takes three round trips", func() bool {
 		sequence++
 		var commits []storage.Commit
 		for i := range 50 {

@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestFolderThatCannotBeOpened simulates running out of file descriptors for a few consecutive folder syncs. Because no fsync
@@ -338,11 +339,7 @@ func wantClosed(t *testing.T, s *Store, f *descriptorsFS) {
 		defer o.files.Unlock()
 		return len(o.exports)
 	}
-	for late := time.Now().Add(time.Minute); left() > 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(late) {
-			t.Fatal("the export is still registered")
-		}
-	}
+	testenv.Until(t, "the export is no longer registered", func() bool { return left() == 0 })
 	n := f.open.Load()
 	if int(s.journal.Files.Load()) > len(s.journal.Sealed) {
 		n--

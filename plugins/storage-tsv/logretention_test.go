@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestLogRetention checks that only expired entries are removed, judged by the running maximum of their times. A
@@ -106,11 +107,7 @@ func TestBackgroundSweep(t *testing.T) {
 		t.Fatal(err)
 	}
 	openStore(t, f.config, func(s *Store) { s.logRetention = time.Hour })
-	for end := time.Now().Add(time.Minute); len(f.logDir("a", "*")) > 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("expired files remain: %v", f.logDir("a", "*"))
-		}
-	}
+	testenv.Until(t, "the expired files are gone", func() bool { return len(f.logDir("a", "*")) == 0 })
 }
 
 // TestSweepFailureIsNotFatal checks that an unreadable file in an idle log does not make the store unhealthy.

@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // Each test in this file cuts the power after a step that random workloads rarely or never reach. TestEverySyncCounts
@@ -469,12 +470,7 @@ func TestJournalIsSyncedRegularly(t *testing.T) {
 			o.files.Lock()
 			defer o.files.Unlock()
 		}
-		for end := time.Now().Add(time.Minute); !durable(); {
-			if time.Now().After(end) {
-				t.Fatalf("commit %d is not synced", n+1)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+		testenv.Until(t, fmt.Sprintf("commit %d is synced", n+1), durable)
 		wantCommits(t, memStore(t, m.after(lost, nil), new(error)), "a", []uint64{1, 2}[:n+1]...)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestDue steps through a series of checks over the lifetime of one process. Sizes are in MiB.
@@ -116,11 +118,10 @@ func TestLimitLeavesRoomForLiveData(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	SetLimit(32 << 20)
 	collectUntil := func(what string, holds func() bool) {
-		for end := time.Now().Add(time.Minute); !holds(); runtime.GC() {
-			if time.Now().After(end) {
-				t.Fatalf("the limit is %d, want %s", limit(), what)
-			}
-		}
+		testenv.Until(t, "the limit is as wanted: "+what, func() bool {
+			runtime.GC()
+			return holds()
+		})
 	}
 	large := make([]byte, 100<<20)
 	collectUntil("room above the live data", func() bool { return limit() >= 125<<20 })

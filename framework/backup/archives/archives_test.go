@@ -19,6 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // greeting holds a script that requires two modules. One of the modules has a circular dependency on a third module.
@@ -40,7 +41,7 @@ func greeter(t *testing.T) *fixture {
 	for i := 4; i < len(greeting); i += 2 {
 		b.Save(greeting[i], greeting[i+1])
 	}
-	b.Until("words is a module", func() bool { _, err := b.Lookup("lib_util_words"); return err == nil })
+	testenv.Until(b.T, "words is a module", func() bool { _, err := b.Lookup("lib_util_words"); return err == nil })
 	b.Save("lib/text.lua", greeting[3])
 	b.Save("greet.lua", greeting[1])
 	b.Expect("greet", "Hello you!")
@@ -53,13 +54,13 @@ func TestExportHasTheModulesInUse(t *testing.T) {
 	b := newWorkspace(t, "lib/m.lua", `return {n = 1}`, "a.lua", `local n = require("m").n + 1 function GET() return tostring(n) end`)
 	b.AwaitScan()
 	b.Save("lib/m.lua", `return {}`)
-	b.Until("the module has changed", func() bool { return len(b.Versions("lib_m")) == 2 })
+	testenv.Until(b.T, "the module has changed", func() bool { return len(b.Versions("lib_m")) == 2 })
 	other := newWorkspace(t)
 	_, err := other.ImportAs("changed", b.Export("a"))
 	other.Must(err)
 	other.Expect("changed", "2")
 	b.Must(os.Remove(b.Path("lib/m.lua")))
-	b.Until("the module is removed", func() bool { _, err := b.Lookup("lib_m"); return err != nil })
+	testenv.Until(b.T, "the module is removed", func() bool { _, err := b.Lookup("lib_m"); return err != nil })
 	last := newWorkspace(t)
 	_, err = last.ImportAs("removed", b.Export("a"))
 	last.Must(err)
@@ -115,7 +116,10 @@ func TestImportModulesInACluster(t *testing.T) {
 		b.Expect("hi", "Hello you!")
 		b.WantVersions("lib_text", greeting[3])
 	}
-	all[0].Until("the module file exists", func() bool { _, err := os.Stat(all[0].Path("lib/util/mark.lua")); return err == nil })
+	testenv.Until(all[0].T, "the module file exists", func() bool {
+		_, err := os.Stat(all[0].Path("lib/util/mark.lua"))
+		return err == nil
+	})
 }
 
 // withFiles prepends files to an archive. The files argument alternates between tar headers and contents.

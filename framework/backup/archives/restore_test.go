@@ -23,6 +23,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // counting is a script whose calls write state and log entries.
@@ -130,7 +131,7 @@ func TestExportImport(t *testing.T) {
 		b.Restart()
 	}
 	b.Save("b.lua", counting+"\n-- three")
-	b.Until("the edit becomes a version", func() bool { return len(b.Versions("b")) == 3 })
+	testenv.Until(b.T, "the edit becomes a version", func() bool { return len(b.Versions("b")) == 3 })
 }
 
 // TestImportOfADeletedObject checks that an object can be deleted and imported repeatedly, and that nothing written after the export

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -44,11 +43,11 @@ func TestResticLeftovers(t *testing.T) {
 	_, err = killed.StdinPipe()
 	must(t, err)
 	must(t, killed.start())
-	for locked := false; !locked; time.Sleep(20 * time.Millisecond) {
+	testenv.Until(t, "restic has locked the repository", func() bool {
 		locks, err := os.ReadDir(filepath.Join(r.repository, "locks"))
 		must(t, err)
-		locked = len(locks) > 0 && !strings.Contains(locks[0].Name(), "tmp")
-	}
+		return len(locks) > 0 && !strings.Contains(locks[0].Name(), "tmp")
+	})
 	must(t, killed.Process.Kill())
 	_ = killed.wait(nil) // reports the signal
 

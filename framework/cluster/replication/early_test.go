@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRequestBeforeScan checks that a new home waits for a peer that has just started and has not scanned its replicas yet.
@@ -24,7 +25,7 @@ func TestRequestBeforeScan(t *testing.T) {
 	for i := 2; i <= 50; i++ {
 		n.set("counter", "n", fmt.Sprint(i))
 	}
-	n.until("s2 has caught up", func() bool { return s2.position("counter") == s1.position("counter") })
+	testenv.Until(n.t, "s2 has caught up", func() bool { return s2.position("counter") == s1.position("counter") })
 	s1.cutOff(true) // s1 dies
 	fresh := replication.New(replication.Options{
 		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
@@ -49,7 +50,7 @@ func TestRequestBeforeScan(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- fresh.Run(ctx) }()
-	n.until("s3 runs the object", func() bool { return s3.set("counter", "other", "1") == nil })
+	testenv.Until(n.t, "s3 runs the object", func() bool { return s3.set("counter", "other", "1") == nil })
 	if got := s3.dump("counter"); !strings.Contains(got, "\nn 50 ") {
 		t.Errorf("s3 continued from an old state although s2 had the latest one:\n%s", got)
 	}

@@ -131,6 +131,13 @@ func newSerialNetwork(t *testing.T, names ...id.Station) *network {
 	for _, name := range names {
 		n.join(name)
 	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			for _, s := range n.stations {
+				t.Logf("%s: %+v %+v", s.name, s.Lag(), s.SyncProgress())
+			}
+		}
+	})
 	return n
 }
 
@@ -294,7 +301,7 @@ func (n *network) move(to id.Station, objects ...id.Object) {
 // set writes a key on the object's current home.
 func (n *network) set(object id.Object, key, value string) {
 	n.t.Helper()
-	n.until("a home accepts a write to "+string(object), func() bool {
+	testenv.Until(n.t, "a home accepts a write to "+string(object), func() bool {
 		for _, s := range n.stations {
 			if !s.cut.Load() && s.registry.Home(object) == s.name && s.set(object, key, value) == nil {
 				return true
@@ -342,18 +349,6 @@ func (s *station) put(object id.Object, name, content string) error {
 	return err
 }
 
-func (n *network) until(what string, ok func() bool) {
-	n.t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			for _, s := range n.stations {
-				n.t.Logf("%s: %+v %+v", s.name, s.Lag(), s.SyncProgress())
-			}
-			n.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // dump returns the state, files and log of the station's replica as a string.
 func (s *station) dump(object id.Object) string {
 	ctx := context.Background()
@@ -389,7 +384,7 @@ func (s *station) dump(object id.Object) string {
 func (n *network) equal(object id.Object) string {
 	n.t.Helper()
 	var all []string
-	n.until("all replicas of "+string(object)+" are equal", func() bool {
+	testenv.Until(n.t, "all replicas of "+string(object)+" are equal", func() bool {
 		at := map[lineage.Position]bool{}
 		for _, s := range n.stations {
 			at[s.position(object)] = true

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestLateRegistry checks that a station catches up even if an object's new home contacts it before the local registry has
@@ -92,7 +94,7 @@ func TestReplicaAheadOfIdleHome(t *testing.T) {
 				late.cut.Store(false)
 				time.Sleep(5 * time.Second)
 				late.link.Connect()
-				n.until("s3 has a conflict", func() bool { return len(late.LocalConflicts()) == 1 })
+				testenv.Until(n.t, "s3 has a conflict", func() bool { return len(late.LocalConflicts()) == 1 })
 			})
 		})
 	}

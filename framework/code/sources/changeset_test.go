@@ -112,6 +112,6 @@ func TestApplyMovesHostNames(t *testing.T) {
 		t.Error("the file of a removed script still exists")
 	}
 	if strings.Contains(b.Output.String(), "several objects declare") {
-		t.Errorf("a moving name was reported as a problem:\n%s", b.Output)
+		t.Errorf("a moving name was reported as a problem")
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestResetReplica checks that a replica whose data is reset keeps its versions and its incarnation, and continues to follow the
@@ -53,7 +54,7 @@ func TestResetReplica(t *testing.T) {
 	b.Crash()
 	b.Boot()
 	b.Expect("a", "two")
-	b.Until("both versions are stored", func() bool { return len(b.Versions("a")) == 2 })
+	testenv.Until(b.T, "both versions are stored", func() bool { return len(b.Versions("a")) == 2 })
 
 	s[0].Must(s[0].Put("a", returns("three")))
 	b.Expect("a", "three")
@@ -85,11 +86,11 @@ func TestRemovalDuringRegistration(t *testing.T) {
 		}
 	}
 	b := serverCluster(t, shared, 1, "a.lua", returns("one"))[0]
-	b.Until("the registration has begun", registering.Load)
+	testenv.Until(b.T, "the registration has begun", registering.Load)
 	_, err := b.Apply(t.Context(), sources.ChangeSet{Remove: []string{"a.lua"}})
 	close(removed)
 	b.Must(err)
-	b.Until("the script is registered", func() bool { _, known := b.Registry.Source("a"); return known })
+	testenv.Until(b.T, "the script is registered", func() bool { _, known := b.Registry.Source("a"); return known })
 	if s, _ := b.Registry.Source("a"); !s.Removed {
 		t.Error("the registry has the script in service")
 	}
@@ -204,7 +205,7 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 			t.Errorf("replica position = %v, ownership = %+v", at, l)
 		}
 		for _, b := range s {
-			b.Until("the station has the import", func() bool {
+			testenv.Until(b.T, "the station has the import", func() bool {
 				info := b.Info("a")
 				return info.Head == version && lineage.IncarnationOf(info.Incarnation) == uint64(2+round)
 			})
@@ -290,7 +291,9 @@ func TestLogOfAJoin(t *testing.T) {
 	}
 	first.Must(first.Put("b", returns("b")))
 	b.Expect("b", "b")
-	b.Until("the new version is logged", func() bool { return strings.Contains(b.Output.String(), `"script is live" object=b `) })
+	testenv.Until(b.T, "the new version is logged", func() bool {
+		return strings.Contains(b.Output.String(), `"script is live" object=b `)
+	})
 }
 
 // TestPublishWaitsForNewerFile checks that a save over HTTP does not bring back an old page, but waits for the newer page that
@@ -304,7 +307,7 @@ func TestPublishWaitsForNewerFile(t *testing.T) {
 	_, err := s[0].Publish(t.Context(), p)
 	s[0].Must(err)
 	s[0].Expect("shop", "old new")
-	s[1].Until("the registry has the page", func() bool { return s[1].Behind("shop") })
+	testenv.Until(s[1].T, "the registry has the page", func() bool { return s[1].Behind("shop") })
 	if err := s[1].Put("shop", shows("new", "page.html")); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("save without the new page: got %v, want Unavailable", err)
 	}
@@ -320,12 +323,12 @@ func TestGuardOnLaggingStation(t *testing.T) {
 	s[1].Has("shop")
 	s[1].Pause()
 	s[0].Must(s[0].Put("shop", returns("two")+"\nobject.migrations = { 'm' } function m() end"))
-	s[1].Until("the registry has the migration", func() bool { return s[1].Behind("shop") })
+	testenv.Until(s[1].T, "the registry has the migration", func() bool { return s[1].Behind("shop") })
 	if err := s[1].Put("shop", returns("three")); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("got %v, want Unavailable", err)
 	}
 	s[1].Resume()
-	s[1].Until("the station has caught up", func() bool { return !s[1].Behind("shop") })
+	testenv.Until(s[1].T, "the station has caught up", func() bool { return !s[1].Behind("shop") })
 	if err := s[1].Put("shop", returns("three")); err == nil || errs.From(err).Code != "past_migration" {
 		t.Errorf("got %v, want past_migration", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var errCrashed = errs.New(errs.Invalid, "", "The station has crashed.")
@@ -87,7 +88,7 @@ func TestUnknownOutcome(t *testing.T) {
 				}
 				when.Store(nil)
 				b.Expect("a", want)
-				b.Until("the index agrees", func() bool { return (b.PathOf("a") == "") == (want == "not_found") })
+				testenv.Until(b.T, "the index agrees", func() bool { return (b.PathOf("a") == "") == (want == "not_found") })
 				b.Restart()
 				b.WantServed("a", want)
 			})

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestCallsWhileDeleting checks that a call in progress finishes normally, and that the call's writes are deleted with the object.
@@ -21,7 +22,7 @@ func TestCallsWhileDeleting(t *testing.T) {
 	go func() { responses <- b.Get("a") }()
 	<-entered
 	go func() { deleted <- b.DeleteObject("a") }()
-	b.Until("the deletion waits", func() bool {
+	testenv.Until(b.T, "the deletion waits", func() bool {
 		free := b.LockOf("a").TryLock()
 		if free {
 			b.LockOf("a").Unlock()

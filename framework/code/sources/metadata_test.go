@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func metadata(b *fixture, object id.Object) sources.Metadata {
@@ -52,7 +53,7 @@ func TestMetadata(t *testing.T) {
 	}
 	b.Must(b.Put("plain", returns("plain")))
 	b.Expect("plain", "plain")
-	b.Until("it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // calls work just before it is listed
+	testenv.Until(b.T, "it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // calls work just before it is listed
 	if got := metadata(b, "plain"); got.Declared != nil || got.SourceError != nil || got.Keys != nil {
 		t.Errorf("metadata of a script without declarations = %+v", got)
 	}
@@ -133,7 +134,7 @@ func TestReadsOfModules(t *testing.T) {
 	h := b.Manager
 	ctx := t.Context()
 	const m = id.Object("lib_util_m")
-	b.Until("the module's source is the newest", func() bool {
+	testenv.Until(b.T, "the module's source is the newest", func() bool {
 		s, _, err := h.Source(m)
 		b.Must(err)
 		return s.Version == 2 && string(s.Text) == "return 2" && s.Hash == storage.Hash(s.Text)
@@ -171,7 +172,7 @@ func TestReadsOfModules(t *testing.T) {
 		t.Errorf("after a restart: %+v, %v", s, err)
 	}
 	b.Must(b.DeleteObject(m))
-	b.Until("the module is removed", func() bool {
+	testenv.Until(b.T, "the module is removed", func() bool {
 		_, _, err := b.Source(m)
 		return errs.Is(err, errs.NotFound)
 	})
@@ -210,7 +211,7 @@ func TestMetadataShowsSourceError(t *testing.T) {
 	shows := func(object id.Object, want *sources.SourceError) {
 		t.Helper()
 		var got *sources.SourceError
-		b.Until("the source error changes", func() bool {
+		testenv.Until(b.T, "the source error changes", func() bool {
 			got = metadata(b, object).SourceError
 			return (got == nil) == (want == nil) && (got == nil || got.Kind == want.Kind)
 		})

@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestFollowerWaitsForModules checks that a station keeps running the old scripts while it cannot store one of a release's modules. In the
@@ -31,7 +32,7 @@ func TestFollowerWaitsForModules(t *testing.T) {
 	leader.Must(leader.Registry.Release(t.Context(), r.Sources, nil))
 	leader.Expect("a", "new")
 
-	follower.Until("the release has arrived", func() bool { return follower.Behind("a") || follower.Get("a") != "old" })
+	testenv.Until(follower.T, "the release has arrived", func() bool { return follower.Behind("a") || follower.Get("a") != "old" })
 	if err := follower.Put("b", callsAny); !errors.Is(err, sources.ErrBehind) {
 		t.Errorf("saving a script that uses the module: got %v, want %v", err, sources.ErrBehind)
 	}

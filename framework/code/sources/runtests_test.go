@@ -30,11 +30,7 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`)
 		_, err := h.Runner.Test(ctx, "a", "")
 		ended <- err
 	}()
-	for end := time.Now().Add(testenv.Patience); len(h.Runner.Slots()) == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the test did not start")
-		}
-	}
+	testenv.Until(t, "the test starts", func() bool { return len(h.Runner.Slots()) > 0 })
 	for n := range 20 { // there is only one slot, and the script's test acquires it before the last call runs
 		r, err := d.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
 		if err != nil {
@@ -95,6 +91,6 @@ func TestWarningsAreCached(t *testing.T) {
 	}
 	b.Must(b.Put("lib_m", "return { f = function() return 1 end }"))
 	for _, object := range objects {
-		b.Until(string(object)+" has no warnings", func() bool { return len(b.Runner.Warnings(object)) == 0 })
+		testenv.Until(b.T, string(object)+" has no warnings", func() bool { return len(b.Runner.Warnings(object)) == 0 })
 	}
 }

@@ -15,7 +15,7 @@ func TestSaveOfABusyObject(t *testing.T) {
 	reads := make(chan struct{})
 	b.Reads.Store(&reads)
 	responses, calls := make(chan string), 0
-	b.Until("the queue is full", func() bool {
+	testenv.Until(b.T, "the queue is full", func() bool {
 		calls++
 		go func() { responses <- b.Get("a") }()
 		select {
@@ -33,9 +33,9 @@ func TestSaveOfABusyObject(t *testing.T) {
 	}
 	full, saved := queued(), make(chan error, 1)
 	go func() { saved <- b.Put("a", returns("two")) }()
-	b.Until("the save waits", func() bool { return queued() > full || len(saved) > 0 })
+	testenv.Until(b.T, "the save waits", func() bool { return queued() > full || len(saved) > 0 })
 	reads <- struct{}{} // one call ends
-	b.Until("the save is done", func() bool { return len(saved) > 0 })
+	testenv.Until(b.T, "the save is done", func() bool { return len(saved) > 0 })
 	b.Must(<-saved)
 	close(reads)
 	for range calls {

@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSiteNames checks that an object gets a host name as soon as a script declaring that name is saved, and releases the name as soon
@@ -41,7 +42,7 @@ func TestSiteNames(t *testing.T) {
 	b.WantSite("www.example.com", "")
 	b.AwaitScan()
 	b.Save("shop.lua", withHost("'www.example.com'", "broken")+" end")
-	b.Until("the file is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
+	testenv.Until(b.T, "the file is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
 	b.WantSite("shop.example.com", "shop")
 	b.Restart()
 	b.WantSite("shop.example.com", "shop")
@@ -73,13 +74,13 @@ func TestNameIsTaken(t *testing.T) {
 	b.Must(err)
 	b.WantSite("blog.example.com", "blog") // a message cannot turn off the host names
 	b.Save("other.lua", taken)
-	b.Until("the file is refused", func() bool { return b.Errors.Of("other").Kind == sources.Refused })
+	testenv.Until(b.T, "the file is refused", func() bool { return b.Errors.Of("other").Kind == sources.Refused })
 	b.WantSite("other.example.com", "")
 	b.Must(b.Put("shop", withHost("'shop.example.com'", "again")))
 	b.WantSite("shop.example.com", "shop")
 	b.Must(b.Put("shop", returns("none")))
 	b.AwaitSite("shop.example.com", "other")
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("other").Kind == "" })
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("other").Kind == "" })
 }
 
 // TestNamesSavedAtOnce checks that only one of many concurrent saves with the same host name succeeds.
@@ -141,7 +142,7 @@ func TestNamesSwappedWhileStopped(t *testing.T) {
 	b.Write("a.lua", withHost("'b.example.com'", "a"))
 	b.Write("b.lua", withHost("'a.example.com'", "b"))
 	b.Boot()
-	b.Until("both files are live", func() bool { return len(b.Errors.All()) == 0 })
+	testenv.Until(b.T, "both files are live", func() bool { return len(b.Errors.All()) == 0 })
 	b.WantSite("a.example.com", "b")
 	b.WantSite("b.example.com", "a")
 }
@@ -246,7 +247,7 @@ func TestNamesInCluster(t *testing.T) {
 	follows.Unlock()
 	for _, b := range s {
 		want := fmt.Sprintf("host=new.example.com found=%s not_found=[%s]", older, younger)
-		b.Until("the log has "+want, func() bool { return strings.Contains(b.Output.String(), want) })
+		testenv.Until(b.T, "the log has "+want, func() bool { return strings.Contains(b.Output.String(), want) })
 		b.WantSite("new.example.com", older)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
@@ -61,7 +62,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 			t.Errorf("metadata of %s = %+v, source error = %+v", object, m, m.SourceError)
 		}
 		if !strings.Contains(b.Output.String(), "object="+string(object)) {
-			t.Errorf("the station's log does not name %s:\n%s", object, b.Output)
+			t.Errorf("the station's log does not name %s", object)
 		}
 		if page, _ := b.Page(storage.ObjectsQuery{Prefix: string(object)}, ""); len(page) != 1 {
 			t.Errorf("%s is not listed: %v", object, page)
@@ -80,7 +81,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 		b.Restart()
 	}
 	if n := strings.Count(b.Output.String(), "object is back in service"); n != 3 {
-		t.Errorf("the log has %d recoveries, want 3:\n%s", n, b.Output)
+		t.Errorf("the log has %d recoveries, want 3", n)
 	}
 	if m := summary(b, "damaged"); m.SourceError != nil || m.Version != 2 {
 		t.Errorf("metadata after recovery = %+v, want version 2 without an error", m)
@@ -90,7 +91,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 // awaitOutOfService waits until an object is out of service with a pending source error.
 func awaitOutOfService(b *fixture, object id.Object) {
 	b.T.Helper()
-	b.Until("the object is out of service", func() bool {
+	testenv.Until(b.T, "the object is out of service", func() bool {
 		return b.Get(object) == "out_of_service" && b.Errors.Of(object).Kind == sources.Pending
 	})
 	if s, err := b.Lookup(object); err != nil || errs.From(s.OutOfService()).CodeOf() != model.OutOfService || s.Text != nil {
@@ -181,8 +182,8 @@ func TestStartWithoutAFile(t *testing.T) {
 	awaitOutOfService(b, "a")
 	b.Lost.Clear()
 	b.Expect("a", "one")
-	b.Until("the file is written", func() bool { _, err := os.Stat(b.Path("a.lua")); return err == nil })
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the file is written", func() bool { _, err := os.Stat(b.Path("a.lua")); return err == nil })
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
 }
 
 // TestStartWithAnUnreadableFile checks that an object or module whose file and stored version are both unreadable recovers once storage
@@ -205,13 +206,13 @@ func TestStartWithAnUnreadableFile(t *testing.T) {
 		t.Errorf("want errors for two objects and one module, got:\n%s", log)
 	}
 	attempts := b.Lost.Attempts.Load()
-	b.Until("all are retried", func() bool { return b.Lost.Attempts.Load() > attempts+6 })
+	testenv.Until(b.T, "all are retried", func() bool { return b.Lost.Attempts.Load() > attempts+6 })
 	awaitOutOfService(b, "a")
 	b.Lost.Clear()
 	b.Expect("a", "one")
 	b.Expect("uses", "used")
 	for _, object := range []id.Object{"a", "lib_m"} {
-		b.Until("the error is about the file", func() bool {
+		testenv.Until(b.T, "the error is about the file", func() bool {
 			got := b.Errors.Of(object)
 			return got.Kind == sources.Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
 		})
@@ -247,7 +248,7 @@ func TestUnreadableFileError(t *testing.T) {
 	b.Must(os.Remove(b.Path("none.lua")))
 	b.Save("none.lua", returns("fixed"))
 	b.Expect("none", "fixed")
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("none").Kind == "" })
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("none").Kind == "" })
 }
 
 // TestStartWithRejectedCommits checks that an object still serves its stored version when storage rejects its commits.

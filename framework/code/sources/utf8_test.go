@@ -6,6 +6,7 @@ import (
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const latin = "\n-- caf\xe9\n"
@@ -16,7 +17,7 @@ func TestNotUTF8(t *testing.T) {
 	refused := func() {
 		t.Helper()
 		for _, object := range []id.Object{"a", "new", "lib_m", "lib_new"} {
-			b.Until(string(object)+" is refused", func() bool {
+			testenv.Until(b.T, string(object)+" is refused", func() bool {
 				got := b.Errors.Of(object)
 				return got.Kind == sources.Refused && got.Line == 2 &&
 					got.Message == "the byte 0xe9 is not valid UTF-8: save the script as UTF-8"
@@ -47,7 +48,7 @@ func TestOldVersionNotUTF8(t *testing.T) {
 	b.Restart()
 	b.Expect("a", "old")
 	b.Save("lib/m.lua", "return 2")
-	b.Until("a uses the newer module", func() bool { return b.Info("a").Head == 2 })
+	testenv.Until(b.T, "a uses the newer module", func() bool { return b.Info("a").Head == 2 })
 	if got := b.File("a.lua"); got != old {
 		t.Errorf("unexpected file content %q", got)
 	}

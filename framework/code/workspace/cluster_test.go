@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUndo checks that reverting a script to earlier content counts as an edit.
@@ -44,7 +45,7 @@ func TestUndoDuringSave(t *testing.T) {
 	s[0].Save("a.lua", returns("one"))
 	s[0].Resume()
 	expectAll(s, "a", "three")
-	s[0].Until("the file is in conflict", func() bool { return s[0].Errors.Of("a").Kind == sources.Conflict })
+	testenv.Until(s[0].T, "the file is in conflict", func() bool { return s[0].Errors.Of("a").Kind == sources.Conflict })
 	if got := s[0].File("a.lua"); got != returns("one") {
 		t.Errorf("unexpected file content %q", got)
 	}
@@ -136,7 +137,7 @@ func TestRemovedBeforeTheCluster(t *testing.T) {
 	b.Must(os.Remove(b.Path("old.lua")))
 	b.Expect("old", "not_found")
 	b.Found(clustertest.NewMemory(), 1)
-	b.Until("the objects are registered", func() bool { _, known := b.Registry.Source("a"); return known })
+	testenv.Until(b.T, "the objects are registered", func() bool { _, known := b.Registry.Source("a"); return known })
 	b.Restart()
 	b.Expect("a", "a")
 	b.Expect("old", "not_found")
@@ -192,7 +193,7 @@ func TestOldFilesChangeNothing(t *testing.T) {
 	s[0].Expect("a", "two")
 	s[0].Expect("b", "not_found")
 	s[0].Expect("c", "c")
-	s[0].Until("the file of a is up to date", func() bool { return s[0].File("a.lua") == returns("two") })
+	testenv.Until(s[0].T, "the file of a is up to date", func() bool { return s[0].File("a.lua") == returns("two") })
 	s[0].AwaitNoFile("b.lua")
 	for _, b := range s {
 		b.AwaitScan()
@@ -218,7 +219,7 @@ func TestNoLeader(t *testing.T) {
 		t.Errorf("deletion without a leader: got %v, want Unavailable", err)
 	}
 	s[0].Save("a.lua", returns("three"))
-	s[0].Until("the edit is pending", func() bool { return s[0].Errors.Of("a").Kind == sources.Pending })
+	testenv.Until(s[0].T, "the edit is pending", func() bool { return s[0].Errors.Of("a").Kind == sources.Pending })
 	s[0].Expect("a", "one")
 	s[0].Crash()
 	s[0].Boot()

@@ -78,7 +78,7 @@ func TestEmptyFolderAtStartup(t *testing.T) {
 	b.WantServed("shop_front", "module one, page one, style one")
 	wantFolder(b, files...)
 	if head := b.Info("shop_front").Head; head != 1 || !strings.Contains(b.Output.String(), "station rm") {
-		t.Errorf("got version %d, want 1 and a warning:\n%s", head, b.Output)
+		t.Errorf("got version %d, want 1 and a warning", head)
 	}
 	b.Save("shop/front/page.html", "page two")
 	b.Save("lib/site.css", "style two")

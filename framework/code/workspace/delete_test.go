@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestDelete checks that nothing remains of a deleted object except its version numbering, even after a restart, and that a
@@ -72,7 +73,7 @@ func TestDelete(t *testing.T) {
 func TestDeleteWithSourceError(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	b.Save("a.lua", broken)
-	b.Until("the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
+	testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
 	b.Must(b.DeleteObject("a"))
 	b.WantGone("a")
 	if got := b.Errors.Of("a"); got.Kind != "" {
@@ -82,7 +83,7 @@ func TestDeleteWithSourceError(t *testing.T) {
 	b.Save("c_d.lua", returns("first"))
 	b.Expect("c_d", "first")
 	b.Save("c/d.lua", returns("second"))
-	b.Until("the duplicate is logged", func() bool {
+	testenv.Until(b.T, "the duplicate is logged", func() bool {
 		return strings.Contains(b.Output.String(), "c_d.lua and c/d.lua both map to the object")
 	})
 	b.Must(b.DeleteObject("c_d"))
@@ -114,7 +115,7 @@ func TestDeleteWhileStopping(t *testing.T) {
 	b.Pause()
 	deleted := make(chan error, 1)
 	go func() { deleted <- b.DeleteObject("a") }()
-	b.Until("the deletion returns", func() bool { return len(deleted) > 0 })
+	testenv.Until(b.T, "the deletion returns", func() bool { return len(deleted) > 0 })
 	b.Must(<-deleted)
 	b.WantGone("a")
 }
@@ -154,7 +155,7 @@ func TestSavedWhileDeleting(t *testing.T) {
 		if batch[0].Object == "b" {
 			once.Do(func() {
 				b.Save("b.lua", returns("b2"))
-				b.Until("the watcher has seen the file", func() bool { return b.Workspace.HasSeen("b.lua") })
+				testenv.Until(b.T, "the watcher has seen the file", func() bool { return b.Workspace.HasSeen("b.lua") })
 			})
 		}
 		return nil
@@ -275,7 +276,7 @@ func TestRacingDeletions(t *testing.T) {
 	}
 	check := func() {
 		t.Helper()
-		b.Until("the object and its file agree", func() bool {
+		testenv.Until(b.T, "the object and its file agree", func() bool {
 			text, err := os.ReadFile(b.Path("a.lua"))
 			s, missing := b.Find("a")
 			if err != nil || missing != nil {
@@ -313,7 +314,7 @@ func crashWhileDeleting(b *fixture, object id.Object) {
 func TestRemovalLogsAnUnsavedEdit(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	b.Save("a.lua", broken)
-	b.Until("the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
+	testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
 	b.Must(b.TakeOut("a.lua"))
 	b.WantGone("a")
 	if got := b.Entries("a"); !strings.Contains(got, "function GET( end") {
@@ -333,9 +334,9 @@ func TestFailedRemovalStrandsNothing(t *testing.T) {
 		return errs.New(errs.Unavailable, "", "Storage is down.")
 	})))
 	b.Must(os.Remove(b.Path("a.lua")))
-	b.Until("the script is removed", func() bool { return b.PathOf("a") == "" })
+	testenv.Until(b.T, "the script is removed", func() bool { return b.PathOf("a") == "" })
 	b.AwaitScan()
 	if n := strings.Count(b.Output.String(), "1 waiting job cannot run"); n != 1 {
-		t.Errorf("got %d warnings, want 1:\n%s", n, b.Output)
+		t.Errorf("got %d warnings, want 1", n)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // messages returns an object's version messages, oldest first.
@@ -58,9 +59,9 @@ func TestRevertIsLogged(t *testing.T) {
 		before := len(b.Output.String())
 		text := b.File(file)
 		b.Must(os.Remove(b.Path(file)))
-		b.Until("the problem is logged", func() bool { return strings.Contains(b.Output.String()[before:], "object=shop") })
+		testenv.Until(b.T, "the problem is logged", func() bool { return strings.Contains(b.Output.String()[before:], "object=shop") })
 		b.Save(file, text)
-		b.Until("the recovery is logged", func() bool {
+		testenv.Until(b.T, "the recovery is logged", func() bool {
 			return strings.Contains(b.Output.String()[before:], `"script is live" object=shop path=shop.lua version=1`)
 		})
 	}
@@ -88,7 +89,7 @@ func TestSharedFile(t *testing.T) {
 	b.Expect("a", "a two")
 	b.Expect("c", "c new")
 	if strings.Contains(b.Output.String(), "ERROR script does not load\" object=a") {
-		t.Errorf("unexpected error at startup:\n%s", b.Output)
+		t.Errorf("unexpected error at startup")
 	}
 	if _, err := b.Lookup("lib_other.css"); err == nil {
 		t.Error("a file that no script embeds is in service")
@@ -110,7 +111,7 @@ func TestScriptAndPageChangeTogether(t *testing.T) {
 	b.Expect("shop", "two two")
 
 	b.Together(func() { b.Write("shop.lua", broken); b.Write("shop/page.html", "three") })
-	b.Until("the script is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
+	testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("shop").Kind == sources.Refused })
 	b.Save("shop/page.html", "four")
 	b.AwaitScan()
 	b.Save("shop.lua", shows("four", "page.html"))
@@ -167,8 +168,11 @@ func TestRollbackOfEmbeddedFiles(t *testing.T) {
 		t.Errorf("page = %q, source error = %+v", b.File("shop/page.html"), problem)
 	}
 	b.Must(os.Rename(b.Path("shop/page.html"), b.Path("shop/draft.html")))
-	b.Until("the page is written", func() bool { text, _ := os.ReadFile(b.Path("shop/page.html")); return string(text) == "two " })
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("shop").Kind == "" })
+	testenv.Until(b.T, "the page is written", func() bool {
+		text, _ := os.ReadFile(b.Path("shop/page.html"))
+		return string(text) == "two "
+	})
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("shop").Kind == "" })
 	b.Expect("shop", "two new")
 }
 
@@ -180,7 +184,7 @@ func TestInvalidEmbeddedFiles(t *testing.T) {
 	b.Save("shop.lua", "\n"+shows("new", "Seite 1.html"))
 	refused := func(want string) {
 		t.Helper()
-		b.Until("the source error is: "+want, func() bool { return b.Errors.Of("shop").Message == want })
+		testenv.Until(b.T, "the source error is: "+want, func() bool { return b.Errors.Of("shop").Message == want })
 		if got := b.Errors.Of("shop"); got.File != "shop.lua" || got.Line != 2 || got.Serving != 1 {
 			t.Errorf("unexpected source error %+v", got)
 		}
@@ -200,7 +204,7 @@ func TestInvalidEmbeddedFiles(t *testing.T) {
 	b.Save("shop/Seite 1.html", "page")
 	b.Expect("shop", "new page")
 	b.Must(os.Remove(b.Path("shop/Seite 1.html")))
-	b.Until("the missing page is reported", func() bool {
+	testenv.Until(b.T, "the missing page is reported", func() bool {
 		return b.Errors.Of("shop").Message == "there is no file shop/Seite 1.html in the scripts folder"
 	})
 	b.Expect("shop", "new page")
@@ -224,7 +228,7 @@ func TestInvalidSharedFiles(t *testing.T) {
 			t.Errorf("%s over HTTP: got %v, want %s", file, err, want)
 		}
 		b.Save("a.lua", shows("new", file))
-		b.Until(want, func() bool { return strings.Contains(b.Errors.Of("a").Message, want) })
+		testenv.Until(b.T, want, func() bool { return strings.Contains(b.Errors.Of("a").Message, want) })
 		b.Expect("a", "old")
 	}
 	b.Must(os.Remove(b.Path("lib/link.css")))
@@ -320,12 +324,12 @@ func TestSavedWithItsPage(t *testing.T) {
 		b.Write("shop/page.html", "mine")
 		b.Must(b.Put("shop", shows("other", "page.html")))
 	})
-	b.Until("the page is in conflict", func() bool { return b.Errors.Of("shop").Kind == sources.Conflict })
+	testenv.Until(b.T, "the page is in conflict", func() bool { return b.Errors.Of("shop").Kind == sources.Conflict })
 	b.Expect("shop", "other two")
 	b.Write("shop.lua", shows("merged", "page.html"))
 	b.Must(b.Put("shop", shows("merged", "page.html")))
 	b.Expect("shop", "merged mine")
-	b.Until("the conflict is resolved", func() bool { return b.Errors.Of("shop").Kind == "" })
+	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("shop").Kind == "" })
 }
 
 // TestConflictIsDropped checks that resolving a conflict by deleting the script also requires deleting the page. Both files
@@ -337,13 +341,13 @@ func TestConflictIsDropped(t *testing.T) {
 		b.Write("shop/page.html", "mine")
 		b.Must(b.Put("shop", shows("two", "page.html")))
 	})
-	b.Until("the page is in conflict", func() bool { return b.Errors.Of("shop").Kind == sources.Conflict })
+	testenv.Until(b.T, "the page is in conflict", func() bool { return b.Errors.Of("shop").Kind == sources.Conflict })
 	b.Must(os.Remove(b.Path("shop.lua")))
-	b.Until("the error names the page", func() bool {
+	testenv.Until(b.T, "the error names the page", func() bool {
 		return strings.Contains(b.Errors.Of("shop").Message, "shop/page.html has content")
 	})
 	b.Must(os.Remove(b.Path("shop/page.html")))
-	b.Until("both files are back", func() bool { return b.HasFile("shop.lua") && b.HasFile("shop/page.html") })
+	testenv.Until(b.T, "both files are back", func() bool { return b.HasFile("shop.lua") && b.HasFile("shop/page.html") })
 	if script, page := b.File("shop.lua"), b.File("shop/page.html"); script != shows("two", "page.html") || page != "one" {
 		t.Errorf("script = %q, page = %q", script, page)
 	}
@@ -427,7 +431,7 @@ func TestEmbeddedFilesInCluster(t *testing.T) {
 	s[0].Save("lib/site.css", "from 0")
 	expectAll(s, "about", "about from 0")
 	s[1].Must(s[1].Put("lib_site.css", "from 1"))
-	s[0].Until("the file is up to date", func() bool { return s[0].File("lib/site.css") == "from 1" })
+	testenv.Until(s[0].T, "the file is up to date", func() bool { return s[0].File("lib/site.css") == "from 1" })
 	_, err := s[1].RollBackTo("shop", 1)
 	s[1].Must(err)
 	expectAll(s, "shop", "one one")

@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSavesAreLive checks that each way of saving a file creates exactly one version and puts that version into service.
@@ -79,12 +80,12 @@ func TestQuickSaves(t *testing.T) {
 func TestBrokenSave(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	b.Save("a.lua", broken)
-	b.Until("the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
+	testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
 	got := b.Errors.Of("a")
 	if got.Line != 2 || got.File != "a.lua" || got.Message == "" || got.Serving != 1 || got.Hash != storage.Hash([]byte(broken)) {
 		t.Errorf("unexpected source error %+v", got)
 	}
-	b.Until("the error is in the object's log", func() bool { return strings.Contains(b.Entries("a"), `ERROR a.lua:2: `) })
+	testenv.Until(b.T, "the error is in the object's log", func() bool { return strings.Contains(b.Entries("a"), `ERROR a.lua:2: `) })
 	b.Must(os.Chtimes(b.Path("a.lua"), time.Now(), time.Now()))
 	b.AwaitScan()
 	if n := strings.Count(b.Entries("a"), "ERROR"); n != 1 {
@@ -97,10 +98,10 @@ func TestBrokenSave(t *testing.T) {
 		t.Errorf("unexpected source error after a restart: %+v", got)
 	}
 	b.Save("a.lua", "error('top')")
-	b.Until("the load error is reported", func() bool { return strings.Contains(b.Errors.Of("a").Message, "top") })
+	testenv.Until(b.T, "the load error is reported", func() bool { return strings.Contains(b.Errors.Of("a").Message, "top") })
 	b.Save("a.lua", returns("two"))
 	b.Expect("a", "two")
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.WantVersions("a", returns("one"), returns("two"))
 
 	b.Save("new.lua", broken)
@@ -195,7 +196,7 @@ func TestConflict(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	inConflict := func() {
 		t.Helper()
-		b.Until("the conflict is reported", func() bool { return b.Errors.Of("a").Kind == sources.Conflict })
+		testenv.Until(b.T, "the conflict is reported", func() bool { return b.Errors.Of("a").Kind == sources.Conflict })
 	}
 	b.Write("a.lua", returns("edit")) // the watcher has not reported this edit yet
 	b.Must(b.Put("a", returns("two")))
@@ -204,7 +205,7 @@ func TestConflict(t *testing.T) {
 	if got := b.File("a.lua"); got != returns("edit") {
 		t.Errorf("unexpected file content %q", got)
 	}
-	b.Until("the conflict is in the object's log", func() bool { return strings.Contains(b.Entries("a"), "source_conflict") })
+	testenv.Until(b.T, "the conflict is in the object's log", func() bool { return strings.Contains(b.Entries("a"), "source_conflict") })
 	b.Must(b.Put("a", returns("three")))
 	b.Save("a.lua", returns("edited more"))
 	b.AwaitScan()
@@ -215,17 +216,17 @@ func TestConflict(t *testing.T) {
 	b.WantVersions("a", returns("one"), returns("two"), returns("three"))
 
 	b.Must(os.Remove(b.Path("a.lua"))) // discards the edit
-	b.Until("the file is restored", func() bool {
+	testenv.Until(b.T, "the file is restored", func() bool {
 		text, err := os.ReadFile(b.Path("a.lua"))
 		return err == nil && string(text) == returns("three")
 	})
-	b.Until("the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.Expect("a", "three")
 	b.Write("a.lua", returns("edit"))
 	b.Must(b.Put("a", returns("four")))
 	inConflict()
 	b.Save("a.lua", returns("four"))
-	b.Until("the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.Save("a.lua", returns("five"))
 	b.Expect("a", "five")
 	b.WantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"), returns("five"))
@@ -238,7 +239,7 @@ func TestConflict(t *testing.T) {
 		t.Errorf("the message does not say what to do: %s", b.Errors.Of("a").Message)
 	}
 	b.Must(b.Put("a", b.File("a.lua"))) // equivalent to the suggested command
-	b.Until("the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.Expect("a", "six")
 	b.Save("a.lua", returns("seven"))
 	b.Expect("a", "seven")
@@ -253,12 +254,14 @@ func TestBrokenFileIsReplaced(t *testing.T) {
 	for i, version := range []uint64{1, 3, 2} { // an older version, the newest version, then a rollback that precedes the watcher
 		b.Save("a.lua", broken)
 		if i < 2 {
-			b.Until("the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
+			testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
 		}
 		_, err := b.RollBackTo("a", version)
 		b.Must(err)
 		want := b.Versions("a")[version-1]
-		b.Until("the file has the restored version", func() bool { return b.File("a.lua") == want && b.Errors.Of("a").Kind == "" })
+		testenv.Until(b.T, "the file has the restored version", func() bool {
+			return b.File("a.lua") == want && b.Errors.Of("a").Kind == ""
+		})
 	}
 	if n := strings.Count(b.Entries("a"), `"code":"source_replaced"`); n != 3 || !strings.Contains(b.Entries("a"), `function GET( end`) {
 		t.Errorf("the log has %d replaced sources, want 3:\n%s", n, b.Entries("a"))
@@ -309,7 +312,7 @@ func TestRacingSaves(t *testing.T) {
 		t.Errorf("%d of %d puts became versions", puts, rounds)
 	}
 	newest := all[len(all)-1]
-	b.Until("the file matches the newest version or is in conflict", func() bool {
+	testenv.Until(b.T, "the file matches the newest version or is in conflict", func() bool {
 		return b.File("a.lua") == newest && b.Errors.Of("a").Kind == "" ||
 			b.File("a.lua") != newest && b.Errors.Of("a").Kind == sources.Conflict
 	})
@@ -349,11 +352,11 @@ func TestPending(t *testing.T) {
 	b := newWorkspace(t, "a.lua", returns("one"))
 	b.Down.Store(true)
 	b.Save("a.lua", returns("two"))
-	b.Until("the edit is pending", func() bool { return b.Errors.Of("a").Kind == sources.Pending })
+	testenv.Until(b.T, "the edit is pending", func() bool { return b.Errors.Of("a").Kind == sources.Pending })
 	b.Expect("a", "one")
 	b.Down.Store(false)
 	b.Expect("a", "two")
-	b.Until("nothing is pending", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "nothing is pending", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.WantVersions("a", returns("one"), returns("two"))
 }
 
@@ -361,7 +364,7 @@ func TestPending(t *testing.T) {
 func TestTwoFilesOneID(t *testing.T) {
 	b := newWorkspace(t, "a_b.lua", returns("first"))
 	b.Save("a/b.lua", returns("second"))
-	b.Until("the duplicate is logged", func() bool {
+	testenv.Until(b.T, "the duplicate is logged", func() bool {
 		return strings.Contains(b.Output.String(), "a_b.lua and a/b.lua both map to the object")
 	})
 	b.Expect("a_b", "first")
@@ -389,27 +392,35 @@ func TestModulesAreLive(t *testing.T) {
 
 	b.Save("lib/m.lua", "return { text = 'three' }")
 	b.Expect("a", "three")
-	b.Until("choosy reports its error", func() bool { return strings.Contains(b.Errors.Of("choosy").Message, "too new") })
+	testenv.Until(b.T, "choosy reports its error", func() bool { return strings.Contains(b.Errors.Of("choosy").Message, "too new") })
 	b.Expect("choosy", "two")
 
 	b.Save("lib/m.lua", "return {")
-	b.Until("a broken module is refused", func() bool { return b.Errors.Of("lib_m").Kind == sources.Refused })
+	testenv.Until(b.T, "a broken module is refused", func() bool { return b.Errors.Of("lib_m").Kind == sources.Refused })
 	b.Expect("a", "three")
 
 	b.Save("lib/m.lua", module("four"))
 	b.Expect("a", "four")
 	b.Expect("choosy", "four")
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("choosy").Kind == "" && b.Errors.Of("lib_m").Kind == "" })
+	testenv.Until(b.T, "the source error is cleared", func() bool {
+		return b.Errors.Of("choosy").Kind == "" && b.Errors.Of("lib_m").Kind == ""
+	})
 	b.Must(os.Remove(b.Path("lib/m.lua")))
-	b.Until("the missing module is reported", func() bool { return strings.Contains(b.Errors.Of("a").Message, "there is no module") })
+	testenv.Until(b.T, "the missing module is reported", func() bool {
+		return strings.Contains(b.Errors.Of("a").Message, "there is no module")
+	})
 	b.Expect("a", "four")
 	b.Save("lib/m.lua", module("five"))
 	b.Expect("a", "five")
-	b.Until("the source errors are cleared", func() bool { return b.Errors.Of("a").Kind == "" && b.Errors.Of("choosy").Kind == "" })
+	testenv.Until(b.T, "the source errors are cleared", func() bool {
+		return b.Errors.Of("a").Kind == "" && b.Errors.Of("choosy").Kind == ""
+	})
 	b.Must(os.Remove(b.Path("lib/m.lua")))
-	b.Until("the module is missing again", func() bool { return strings.Contains(b.Errors.Of("a").Message, "there is no module") })
+	testenv.Until(b.T, "the module is missing again", func() bool {
+		return strings.Contains(b.Errors.Of("a").Message, "there is no module")
+	})
 	b.Save("lib/m.lua", module("five"))
-	b.Until("the unchanged module clears the source errors", func() bool {
+	testenv.Until(b.T, "the unchanged module clears the source errors", func() bool {
 		return b.Errors.Of("a").Kind == "" && b.Errors.Of("choosy").Kind == ""
 	})
 
@@ -451,7 +462,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.Restart()
 	b.Expect("link", "two")
 	b.Must(os.Remove(b.Path("link.lua")))
-	b.Until("a file replaces the link", func() bool {
+	testenv.Until(b.T, "a file replaces the link", func() bool {
 		info, err := os.Lstat(b.Path("link.lua"))
 		return err == nil && info.Mode().IsRegular() && b.Errors.Of("link").Kind == ""
 	})
@@ -462,7 +473,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.Must(os.Mkdir(b.Path("b.lua"), 0o755)) // immediately, so that the watcher never reports the file as missing
 	b.Must(os.WriteFile(b.Path("b.lua/x.lua"), []byte(returns("x")), 0o644))
 	b.Expect("b.lua_x", "x")
-	b.Until("the folder is reported", func() bool { return strings.Contains(b.Errors.Of("b").Message, "regular") })
+	testenv.Until(b.T, "the folder is reported", func() bool { return strings.Contains(b.Errors.Of("b").Message, "regular") })
 	b.Expect("b", "b")
 }
 
@@ -596,7 +607,7 @@ func TestSaveWithUnknownOutcome(t *testing.T) {
 	}
 	b.Expect("b", "two")
 	b.WantVersions("b", returns("one"), returns("two"))
-	b.Until("the file is up to date", func() bool { return b.File("b.lua") == returns("two") })
+	testenv.Until(b.T, "the file is up to date", func() bool { return b.File("b.lua") == returns("two") })
 	b.WantVersions("a", returns("one"))
 	b.WantFile("a.lua", returns("one"))
 	for _, object := range []id.Object{"c", "made"} {

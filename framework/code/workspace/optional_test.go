@@ -3,6 +3,8 @@ package workspace_test
 import (
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // byName is a module that requires the other modules of its package by computed names.
@@ -69,7 +71,7 @@ func TestVersionPinsComputedModules(t *testing.T) {
 func TestUnpinnedModuleStaysOut(t *testing.T) {
 	b := newWorkspace(t, "app.lua", "local ok = pcall(require, 'extra') assert(not ok) "+returns("without"))
 	b.Save("lib/extra.lua", "return 1")
-	b.Until("the script is refused", func() bool { return b.Errors.Of("app").Message != "" })
+	testenv.Until(b.T, "the script is refused", func() bool { return b.Errors.Of("app").Message != "" })
 	stays([]*fixture{b}, "app", "without")
 }
 

@@ -240,7 +240,7 @@ func TestRandomChanges(t *testing.T) {
 	for round := range testenv.Size(12, 400) {
 		if c.Errors.Of("a").Kind == sources.Conflict && r.IntN(3) > 0 { // the author discards the edit
 			c.Must(os.Remove(c.Path("a.lua")))
-			c.Until("the conflict is resolved", func() bool { return c.Errors.Of("a").Kind == "" })
+			testenv.Until(c.T, "the conflict is resolved", func() bool { return c.Errors.Of("a").Kind == "" })
 		}
 		var both sync.WaitGroup
 		ways := [][]func(*rand.Rand){{c.toFile}, {c.overHTTP}, {c.overHTTP, c.toFile}}
@@ -261,27 +261,24 @@ func TestRandomChanges(t *testing.T) {
 			c.unwritten()
 		}
 		c.AwaitScan()
-		wrong := ""
-		for end := time.Now().Add(testenv.Patience); ; time.Sleep(5 * time.Millisecond) {
-			if wrong = c.inconsistency(); wrong == "" {
-				break
+		testenv.Eventually(t, fmt.Sprint("the station is consistent after round ", round), func() error {
+			if wrong := c.inconsistency(); wrong != "" {
+				return errors.New(wrong)
 			}
-			if time.Now().After(end) {
-				t.Fatalf("after round %d: %s\n%s", round, wrong, c.Output)
-			}
-		}
+			return nil
+		})
 		if t.Failed() {
 			break
 		}
 	}
 	c.checkHistory()
 	c.Restart()
-	c.Until("the object is consistent again", func() bool { return c.inconsistency() == "" })
+	testenv.Until(c.T, "the object is consistent again", func() bool { return c.inconsistency() == "" })
 	c.checkHistory()
 	all := c.Versions("a")
 	t.Logf("%d sources, %d acknowledged changes, %d versions", len(c.written), len(c.acknowledged), len(all))
 	if t.Failed() {
-		t.Logf("%s\n%s", strings.Join(all, "\n"), c.Output)
+		t.Log(strings.Join(all, "\n"))
 	}
 }
 

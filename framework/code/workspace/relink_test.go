@@ -8,6 +8,7 @@ import (
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // aloneAndInCluster runs a test on a standalone station and then on a cluster of two stations. The test starts once every station is
@@ -30,7 +31,7 @@ func stays(s []*fixture, object id.Object, want string) {
 		b.AwaitScan()
 		sources.NewEditor(b.Manager).Together(b.T.Context(), func() {}) // waits for a relink in progress
 		if got := b.Get(object); got != want {
-			b.T.Fatalf("GET %s on %s after a restart = %q, want %q\n%s", object, b.ID, got, want, b.Output)
+			b.T.Fatalf("GET %s on %s after a restart = %q, want %q", object, b.ID, got, want)
 		}
 	}
 }
@@ -62,7 +63,7 @@ func TestRestartDuringAnEdit(t *testing.T) {
 		edit := sources.Edit{Object: "lib_m", Path: "lib/m.lua", Base: s[0].Info("lib_m").Hash, Text: []byte(exports("new"))}
 		_, err := editor.Save(t.Context(), edit)
 		s[0].Must(err)
-		s[1].Until("the module arrives", func() bool { return len(s[1].Versions("lib_m")) == 2 })
+		testenv.Until(s[1].T, "the module arrives", func() bool { return len(s[1].Versions("lib_m")) == 2 })
 		sources.NewEditor(s[1].Manager).Together(t.Context(), func() {}) // relinks now instead of within a second
 		s[1].WantVersions("other", callsAny)
 	})
@@ -77,7 +78,7 @@ func TestRestoredFileGetsTheNewestModules(t *testing.T) {
 			b.Save("lib/m.lua", exports("new"))
 			b.Save("other.lua", broken)
 		})
-		b.Until("a is relinked", func() bool { return len(b.Versions("a")) == 2 })
+		testenv.Until(b.T, "a is relinked", func() bool { return len(b.Versions("a")) == 2 })
 		stays(s, "other", "old")
 		b.Save("other.lua", callsAny)
 		expectAll(s, "other", "new")
@@ -92,7 +93,7 @@ func TestBrokenModuleHoldsBackItsScripts(t *testing.T) {
 			b.Save("lib/m.lua", broken)
 			b.Save("a.lua", calls("new"))
 		})
-		b.Until("a reports the line in the module", func() bool {
+		testenv.Until(b.T, "a reports the line in the module", func() bool {
 			got := b.Errors.Of("a")
 			return got.File == "lib/m.lua" && got.Line == 2
 		})
@@ -133,7 +134,7 @@ func TestRollbackRestoresModules(t *testing.T) {
 func TestSavingAModuleReplacesABrokenFile(t *testing.T) {
 	b := newWorkspace(t, "lib/m.lua", exports("old"), "other.lua", callsAny)
 	b.Save("lib/m.lua", broken)
-	b.Until("the module is refused", func() bool { return b.Errors.Of("lib_m").Kind == sources.Refused })
+	testenv.Until(b.T, "the module is refused", func() bool { return b.Errors.Of("lib_m").Kind == sources.Refused })
 	b.Must(b.Put("lib_m", exports("new")))
 	if got := b.Get("other"); got != "new" || b.File("lib/m.lua") != exports("new") || b.Errors.Of("lib_m").Kind != "" {
 		t.Errorf("GET other = %q, file %q, error %+v", got, b.File("lib/m.lua"), b.Errors.Of("lib_m"))
@@ -166,9 +167,11 @@ func TestMovedModule(t *testing.T) {
 			b.Write("a.lua", uses("x.y"))
 		})
 		for _, b := range s {
-			b.Until("the module has moved", func() bool { return b.PathOf("lib_x_y") == "lib/x/y.lua" })
+			testenv.Until(b.T, "the module has moved", func() bool { return b.PathOf("lib_x_y") == "lib/x/y.lua" })
 		}
-		b.Until("the old name is reported", func() bool { return strings.Contains(b.Errors.Of("old").Message, "there is no module") })
+		testenv.Until(b.T, "the old name is reported", func() bool {
+			return strings.Contains(b.Errors.Of("old").Message, "there is no module")
+		})
 		stays(s, "old", "one")
 		b.Save("lib/x/y.lua", "return 'two'")
 		expectAll(s, "a", "two")

@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // takeOver replaces the station with one whose scripts folder contains only the given files.
@@ -95,7 +96,7 @@ func TestSharedPaths(t *testing.T) {
 	b.Must(err)
 	b.Must(os.Mkdir(b.Path("x"), 0o755))
 	b.Must(os.Rename(b.Path("x_y.lua"), b.Path("x/y.lua")))
-	b.Until("the script has moved", func() bool { return b.PathOf("x_y") == "x/y.lua" })
+	testenv.Until(b.T, "the script has moved", func() bool { return b.PathOf("x_y") == "x/y.lua" })
 
 	b.Server = true
 	takeOver(b, "lib/a_b_c.lua", "return 'm'")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestNameMoves checks that a renamed script keeps its host name, and that no conflict is logged.
@@ -54,15 +55,15 @@ func TestNamesAreSwapped(t *testing.T) {
 
 	// Reverting a refused file must not release its names.
 	b.Save("a.lua", withHost(x, "refused"))
-	b.Until("the file is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
+	testenv.Until(b.T, "the file is refused", func() bool { return b.Errors.Of("a").Kind == sources.Refused })
 	b.Save("a.lua", withHost(y, "new a"))
-	b.Until("the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
+	testenv.Until(b.T, "the source error is cleared", func() bool { return b.Errors.Of("a").Kind == "" })
 	if err := b.Put("c", withHost("'y.example.com'", "c")); !errs.Is(err, errs.Source) {
 		t.Errorf("save with a taken name: got %v, want a source error", err)
 	}
 
 	b.Save("d.lua", withHost("'y.example.com'", "d"))
-	b.Until("the new file is refused", func() bool { return b.Errors.Of("d").Kind == sources.Refused })
+	testenv.Until(b.T, "the new file is refused", func() bool { return b.Errors.Of("d").Kind == sources.Refused })
 	b.Must(b.Put("a", returns("none")))
 	b.AwaitSite("y.example.com", "d")
 }

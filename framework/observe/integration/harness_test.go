@@ -143,16 +143,7 @@ func (b *fixture) get(object id.Object) string {
 
 func (b *fixture) expect(object id.Object, want string) {
 	b.t.Helper()
-	b.until(fmt.Sprintf("%s returns %q", object, want), func() bool { return b.get(object) == want })
-}
-
-func (b *fixture) until(what string, ok func() bool) {
-	b.t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			b.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	testenv.Until(b.t, fmt.Sprintf("%s returns %q", object, want), func() bool { return b.get(object) == want })
 }
 
 // returns builds a script whose GET returns text.

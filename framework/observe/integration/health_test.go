@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSummary checks that each kind of object problem appears in the summary until the problem is fixed.
@@ -24,7 +25,7 @@ function send() error("no such address") end`,
 		"busy.lua", `function GET() return "free" end`)
 	summary := func(want health.Grade, sentence string) (s health.Summary) {
 		t.Helper()
-		b.until(sentence, func() bool { s = b.Views.Summary(t.Context(), ""); return s.Sentence == sentence })
+		testenv.Until(b.t, sentence, func() bool { s = b.Views.Summary(t.Context(), ""); return s.Sentence == sentence })
 		if s.Grade != want {
 			t.Errorf("%q is %s, want %s: %+v", sentence, s.Grade, want, s.Reasons)
 		}
@@ -121,13 +122,16 @@ function GET() return #log.query{} end`)
 	call("POST")
 	<-entered
 	call("GET") // blocks until the log entry is stored
-	b.until("a call runs", func() bool {
+	testenv.Until(b.t, "a call runs", func() bool {
 		now, err := b.Kernel.Status("diary")
 		return err == nil && now.Running && now.Queued == 0
 	})
 	call("GET")
 	var s health.Summary
-	b.until("the summary reports the backlog", func() bool { s = b.Views.Summary(t.Context(), ""); return s.Grade == health.Warning })
+	testenv.Until(b.t, "the summary reports the backlog", func() bool {
+		s = b.Views.Summary(t.Context(), "")
+		return s.Grade == health.Warning
+	})
 	r := s.Reasons[0]
 	if s.Sentence != "Calls to diary are backing up." ||
 		!strings.HasPrefix(r.Problem, "Calls to diary are backing up: 1 queued, the oldest for ") {

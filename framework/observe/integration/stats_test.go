@@ -7,6 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestStats checks that server-side failures and failed jobs count as errors, and that client errors do not.
@@ -40,7 +41,7 @@ function work() end`, "quiet.lua", returns("ok"))
 	b.get("missing")
 	want := stats.CallCount{Calls: 10 + 1 + 6 + 1 + 1 + 2, Errors: 4 + 1 + 1}
 	var f stats.Report
-	b.until("all calls and jobs are counted", func() bool {
+	testenv.Until(b.t, "all calls and jobs are counted", func() bool {
 		var err error
 		f, err = b.Views.Stats(t.Context(), stats.Query{Sort: stats.ByErrors, Limit: 1})
 		b.must(err)

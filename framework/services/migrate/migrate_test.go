@@ -106,26 +106,17 @@ func (s *station) call(method string) (string, error) {
 
 // callPatiently is like call, but retries while a migration is running.
 func (s *station) callPatiently(method string) (body string, err error) {
-	s.until("the migrations have stopped", func() bool {
+	testenv.Until(s.t, "the migrations have stopped", func() bool {
 		body, err = s.call(method)
 		return !errors.Is(err, migration.ErrPending)
 	})
 	return body, err
 }
 
-func (s *station) until(what string, ok func() bool) {
-	s.t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			s.t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 // awaitRunner waits until the runner has finished or failed, without calling the object.
 func (s *station) awaitRunner() {
 	s.t.Helper()
-	s.until("the runner has stopped", func() bool { return !s.Running("shop") })
+	testenv.Until(s.t, "the runner has stopped", func() bool { return !s.Running("shop") })
 }
 
 func (s *station) status(name string) Status {
@@ -227,7 +218,9 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 	}
 	rejected.Wait()
 	s.check(s.Kernel.UpdateJobs(t.Context(), "shop", func(context.Context, kernel.Tx) error { return nil }))
-	s.until("the status shows progress", func() bool { return s.status("count").Batches > 1 && s.status("count").State == Running })
+	testenv.Until(s.t, "the status shows progress", func() bool {
+		return s.status("count").Batches > 1 && s.status("count").State == Running
+	})
 	if all := s.Blockages(); len(all) != 1 || all[0].Migration != "count" || all[0].Err != nil {
 		t.Errorf("Blockages returned %+v", all)
 	}
@@ -251,7 +244,7 @@ func TestRerunCallWaits(t *testing.T) {
 	}()
 	release := <-s.fetched
 	s.serve(endless)
-	s.until("a batch has committed", func() bool { return s.get("n") != "" })
+	testenv.Until(s.t, "a batch has committed", func() bool { return s.get("n") != "" })
 	close(release)
 	if err := <-done; !errors.Is(err, migration.ErrPending) {
 		t.Errorf("the call returned %v, want ErrPending", err)
@@ -297,7 +290,7 @@ func TestAccidentalResults(t *testing.T) {
 		t.Run(function, func(t *testing.T) {
 			s := newStation(t)
 			s.serve("object.migrations = { 'convert' } function " + function + " end")
-			s.until("the migration has stopped or repeated", func() bool { return !s.Running("shop") || s.get("n") != "" })
+			testenv.Until(s.t, "the migration has stopped or repeated", func() bool { return !s.Running("shop") || s.get("n") != "" })
 			if status := s.status("convert"); status.State != Failed || !strings.Contains(errs.From(status.Err).Text(), want) {
 				t.Errorf("the status is %+v, want a failure with %q", status, want)
 			}

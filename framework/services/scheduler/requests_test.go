@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // fakeServer chooses each response based on the request path.
@@ -73,7 +74,7 @@ func TestRequests(t *testing.T) {
 	const want = `{"got dead":"connection refused none","got gone":"404 byte","got large":"200 none","got later":"200 byte"}`
 	last := ""
 	defer func() { t.Log(last) }()
-	until(t, "all responses have arrived", func() bool { last = a.call("GET"); return last == want })
+	testenv.Until(t, "all responses have arrived", func() bool { last = a.call("GET"); return last == want })
 	for path, n := range map[string]int{"later": 2, "gone": 1, "dead": 2, "large": 1, "quiet": 1} {
 		p.mu.Lock()
 		keys := p.keys[path]
@@ -103,7 +104,7 @@ func TestSlowServer(t *testing.T) {
 		function work() state.set("worked", true) end
 		function GET() return tostring(state.get("worked")) end`, &fakeServer{keys: map[string][]string{}})
 	a.call("POST")
-	until(t, "the other job runs", func() bool { return a.call("GET") == "true" })
+	testenv.Until(t, "the other job runs", func() bool { return a.call("GET") == "true" })
 }
 
 // TestJobsWaitConcurrently checks that an object's jobs wait for other servers concurrently, so that an uptime monitor can
@@ -116,5 +117,5 @@ func TestJobsWaitConcurrently(t *testing.T) {
 		function probe(request) if http.fetch{ url = "https://a.example/meet" } then state.set("got " .. request.n, true) end end
 		function GET() return #state.keys() end`, p)
 	a.call("POST")
-	until(t, "all ten jobs have finished", func() bool { return a.call("GET") == "10" })
+	testenv.Until(t, "all ten jobs have finished", func() bool { return a.call("GET") == "10" })
 }

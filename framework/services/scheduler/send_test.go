@@ -133,7 +133,7 @@ func TestSend(t *testing.T) {
 	sender := &fakeMailer{sent: map[string][]string{}}
 	a := newFixture(t, writer, sender)
 	a.call("POST")
-	until(t, "the other job has run and an email was retried", func() bool {
+	testenv.Until(t, "the other job has run and an email was retried", func() bool {
 		return a.call("GET") == "true" && len(sender.attempts("ann@example.com")) == 2 && len(sender.attempts("slow@example.com")) == 1
 	})
 	if ids := sender.attempts("ann@example.com"); ids[0] != ids[1] {
@@ -148,15 +148,6 @@ func TestSend(t *testing.T) {
 	for _, want := range []string{"email failed permanently: nobody: no such user", "email failed; will retry: ann: come back later"} {
 		if !got[want] {
 			t.Errorf("the log has %v; want %s", got, want)
-		}
-	}
-}
-
-func until(t *testing.T, what string, is func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testenv.Patience); !is(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }

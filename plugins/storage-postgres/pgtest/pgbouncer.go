@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -35,14 +34,12 @@ default_pool_size = %d
 	must(t, err)
 	must(t, cmd.Start())
 	t.Cleanup(func() { must(t, errors.Join(input.Close(), cmd.Wait())) })
-	for deadline := time.Now().Add(testenv.Patience); ; time.Sleep(20 * time.Millisecond) {
+	testenv.Eventually(t, "PgBouncer listens", func() error {
 		conn, err := net.Dial("tcp", address)
-		if err == nil {
-			must(t, conn.Close())
-			return address
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("PgBouncer does not listen: %v", err)
-		}
-	}
+		return conn.Close()
+	})
+	return address
 }

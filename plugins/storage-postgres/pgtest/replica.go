@@ -2,8 +2,8 @@ package pgtest
 
 import (
 	"cmp"
+	"fmt"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -18,12 +18,12 @@ func (s *Server) Replica(t testing.TB, port int) *Server {
 
 	Exec(t, s.URL("postgres"), `ALTER SYSTEM SET synchronous_standby_names = '*'`, `SELECT pg_reload_conf()`)
 	const isSynchronous = `SELECT count(*) > 0 FROM pg_stat_replication WHERE sync_state = 'sync' AND state = 'streaming'`
-	for deadline := time.Now().Add(testenv.Patience); !Query[bool](t, s.URL("postgres"), isSynchronous); {
-		if time.Now().After(deadline) {
-			t.Fatalf("the replica did not become synchronous:\n%s", r.Log())
+	testenv.Eventually(t, "the replica is synchronous", func() error {
+		if !Query[bool](t, s.URL("postgres"), isSynchronous) {
+			return fmt.Errorf("its log is:\n%s", r.Log())
 		}
-		time.Sleep(20 * time.Millisecond)
-	}
+		return nil
+	})
 	return r
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUnresponsivePeer checks that the send queue is bounded, and that callers return when their context is canceled,
@@ -40,7 +41,7 @@ func TestUnresponsivePeer(t *testing.T) {
 			}
 		})
 	}
-	until(t, "the lanes are full", func() bool {
+	testenv.Until(t, "the lanes are full", func() bool {
 		s := w
 		s.out.mu.Lock()
 		defer s.out.mu.Unlock()
@@ -114,7 +115,7 @@ func TestUnsentCallsAreKnown(t *testing.T) {
 	}
 	waiting := func(calls int, handed uint64) {
 		t.Helper()
-		until(t, "the calls are pending", func() bool {
+		testenv.Until(t, "the calls are pending", func() bool {
 			c.out.mu.Lock()
 			defer c.out.mu.Unlock()
 			return len(c.waiting) == calls && c.out.lanes[0].handed+c.out.lanes[1].handed == handed
@@ -244,7 +245,7 @@ func TestServeBatches(t *testing.T) {
 			t.Errorf("canceled call: got %v, want errs.Unknown", err)
 		}
 	})
-	until(t, "all calls are sent", func() bool {
+	testenv.Until(t, "all calls are sent", func() bool {
 		c.out.mu.Lock()
 		defer c.out.mu.Unlock()
 		return len(c.waiting) == 53 && !c.out.writing

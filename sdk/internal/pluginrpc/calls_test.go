@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestCallsShareALink checks that concurrent calls of many sizes each get their own response.
@@ -193,14 +194,14 @@ func TestCallsThatWaitForRoomCount(t *testing.T) {
 		defer s.out.mu.Unlock()
 		return s.calls, len(s.running)
 	}
-	until(t, "one response fills the lane", func() bool {
+	testenv.Until(t, "one response fills the lane", func() bool {
 		calls, waited := running()
 		return calls == limit-1 && waited == limit-1
 	})
 	for i := range uint64(limit) {
 		sendPart(t, ours, appendCancel(nil, i+1))
 	}
-	until(t, "the canceled calls have ended", func() bool { calls, waited := running(); return calls == 0 && waited == 0 })
+	testenv.Until(t, "the canceled calls have ended", func() bool { calls, waited := running(); return calls == 0 && waited == 0 })
 	if err := ours.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -235,10 +236,10 @@ func TestSlowHandlers(t *testing.T) {
 	for range limit - 1 {
 		all.Go(func() { w.must(t, "slow") })
 	}
-	until(t, "all slow calls are running", func() bool { return running.Load() == limit-1 })
+	testenv.Until(t, "all slow calls are running", func() bool { return running.Load() == limit-1 })
 	w.must(t, "quick")
 	all.Go(func() { w.must(t, "slow") })
-	until(t, "the limit is reached", func() bool { return running.Load() == limit })
+	testenv.Until(t, "the limit is reached", func() bool { return running.Load() == limit })
 	if _, err := w.Call(t.Context(), new("one too many")); !errs.Is(err, errs.Busy) {
 		t.Errorf("call beyond the limit: got %v, want errs.Busy", err)
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -75,7 +77,7 @@ func serve(t *testing.T, w *wire, do func(context.Context, string) (string, erro
 	w.Caller = NewCaller(ours, &echoMethod)
 	t.Cleanup(func() {
 		_ = ours.Close()
-		until(t, "the server has stopped", ended.Load)
+		testenv.Until(t, "the server has stopped", ended.Load)
 		within(t, w.broken)
 	})
 	return w
@@ -109,7 +111,7 @@ func (w *wire) must(t *testing.T, s string) {
 // free waits until both sides have released all resources held by their calls.
 func (w *wire) free(t *testing.T) {
 	t.Helper()
-	until(t, "both sides are idle", func() bool {
+	testenv.Until(t, "both sides are idle", func() bool {
 		s, a := w.Caller, w.server
 		s.out.mu.Lock()
 		defer s.out.mu.Unlock()
@@ -127,16 +129,6 @@ func empty(o *outbox) bool {
 		o.lanes[i].room.Release(waitingSize)
 	}
 	return true
-}
-
-// until polls ok until ok returns true. The test fails if that takes more than a minute.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until: %s", what)
-		}
-	}
 }
 
 // within receives a value from c. The test fails if no value arrives within a minute.

@@ -81,7 +81,8 @@ func TestErrorsWithoutKind(t *testing.T) {
 	} {
 		err := pluginrpc.FromStatus(status.Error(code, "from gRPC"))
 		if errs.KindOf(err) != want || pluginrpc.OutcomeKnown(err) {
-			t.Errorf("gRPC code %v: got kind %v, OutcomeKnown = %v; want %v, false", code, errs.KindOf(err), pluginrpc.OutcomeKnown(err), want)
+			t.Errorf("gRPC code %v: got kind %v, OutcomeKnown = %v; want %v, false",
+				code, errs.KindOf(err), pluginrpc.OutcomeKnown(err), want)
 		}
 	}
 	if pluginrpc.ToStatus(nil) != nil || pluginrpc.FromStatus(nil) != nil {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // stuck is a connection that accepts atOnce bytes without blocking. Blocking writes wait until resume is closed.
@@ -108,7 +110,7 @@ func TestQueuedMessagesShareAFrame(t *testing.T) {
 			put(t, o, "another!")
 		}
 		close(s.resume)
-		until(t, "the outbox is empty", func() bool { return empty(o) })
+		testenv.Until(t, "the outbox is empty", func() bool { return empty(o) })
 		if got := s.frames(t); len(got) != 2 || len(got[0]) != 1 || len(got[1]) != 64 || got[1][63] != "another!" {
 			t.Errorf("atOnce = %d: got frames %q, want one with 1 message and one with 64", atOnce, got)
 		}
@@ -131,7 +133,7 @@ func TestTurnsAreBounded(t *testing.T) {
 		t.Errorf("the sender wrote %d frames, want %d", len(got), maxTurns)
 	}
 	close(s.resume)
-	until(t, "the outbox is empty", func() bool { return empty(o) })
+	testenv.Until(t, "the outbox is empty", func() bool { return empty(o) })
 	shut(o)
 }
 
@@ -149,7 +151,7 @@ func TestLanesAlternate(t *testing.T) {
 	}
 	close(s.resume)
 	o.send(true)
-	until(t, "the outbox is empty", func() bool { return empty(o) })
+	testenv.Until(t, "the outbox is empty", func() bool { return empty(o) })
 	var order strings.Builder
 	for _, f := range s.frames(t) {
 		order.WriteByte(f[0][0])
@@ -170,7 +172,7 @@ func TestOrdered(t *testing.T) {
 		put(t, o, strings.Repeat("m", n))
 	}
 	close(s.resume)
-	until(t, "the outbox is empty", func() bool { return empty(o) })
+	testenv.Until(t, "the outbox is empty", func() bool { return empty(o) })
 	var got []int
 	for _, f := range s.frames(t) {
 		for _, m := range f {

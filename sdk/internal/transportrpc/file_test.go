@@ -140,9 +140,5 @@ func TestSendFileEndsAfterAnyDisconnect(t *testing.T) {
 		x := &forwarding{handler: h, w: httptest.NewRecorder(), r: httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil)}
 		_ = x.forward() // fails if the request was canceled in time
 	}
-	for deadline := time.Now().Add(testenv.Patience); count(0) > 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d handlers are still waiting", count(0))
-		}
-	}
+	testenv.Until(t, "no handler is waiting", func() bool { return count(0) == 0 })
 }

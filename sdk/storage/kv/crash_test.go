@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var errPower = errors.New("power failure")
@@ -104,7 +105,7 @@ func TestCrash(t *testing.T) {
 			}
 			points++
 			// The store starts rejecting calls just before calling End, and End may run on the sweeper's goroutine.
-			f.until(fmt.Sprintf("point %d: End is called", n), func() bool { return f.ended.Load() > 0 })
+			testenv.Until(f.t, fmt.Sprintf("point %d: End is called", n), func() bool { return f.ended.Load() > 0 })
 			if f.ended.Load() != 1 {
 				t.Fatalf("point %d: End was called %d times, want 1", n, f.ended.Load())
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const station = "st-1"
@@ -124,20 +125,10 @@ func (f *fixture) export(object id.Object) []byte {
 	return b
 }
 
-// until polls ok until it returns true, and fails the test after a minute.
-func (f *fixture) until(what string, ok func() bool) {
-	f.t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			f.t.Fatalf("timed out waiting until: %s", what)
-		}
-	}
-}
-
 // swept waits until all garbage has been removed, and checks that no rows have leaked.
 func (f *fixture) swept() {
 	f.t.Helper()
-	f.until("all garbage is removed", func() bool {
+	testenv.Until(f.t, "all garbage is removed", func() bool {
 		lost, garbage, err := kv.Lost(f.db)
 		if err != nil || len(lost) > 0 {
 			f.t.Fatalf("leaked spaces: %v (error: %v)", lost, err)

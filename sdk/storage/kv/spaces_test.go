@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/kv"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestOpenReadersPinTheirData checks that a file, an upload and an export stay readable after they are deleted, and
@@ -248,7 +249,7 @@ func TestExpiredTombstonesAreRemoved(t *testing.T) {
 	later.State = append(later.State, storage.StateChange{Key: "k30", Deleted: true, Stamp: later.Stamp})
 	later.Forget = gone.Stamp.Time
 	f.must(gone, later)
-	f.until("one tombstone is left", func() bool {
+	testenv.Until(f.t, "one tombstone is left", func() bool {
 		f.Sweep()
 		n, err := kv.Tombstones(f.db, "a")
 		if err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/cmd/station/internal/mcpserver"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 //go:embed testdata/shop.lua
@@ -117,7 +118,7 @@ func testTools(t *testing.T, connect connectFunc) {
 	}
 	// Unlike a dry run, a real call has side effects. Its email and HTTP request must be the first ones that the station sends.
 	run(t, s.Station, s.dir, "station run shop POST /effects")
-	stationtest.Until(t, "the request and the email", func() bool {
+	testenv.Until(t, "the request and the email", func() bool {
 		requests, emails := s.sent(t)
 		return requests > 0 && emails > 0
 	})

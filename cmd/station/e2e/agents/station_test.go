@@ -14,6 +14,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/cmd/station/internal/remote"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSelectsStation checks that "station mcp" uses a remote station only when a flag selects one, and that it sends the correct token.
@@ -48,7 +49,7 @@ func TestSelectsStation(t *testing.T) {
 	server := command(t, dir, "mcp")
 	server.Stderr = &stderr
 	connectGo(t, server).fails("objects", args{}, "no station is running")
-	stationtest.Until(t, "the notice", func() bool { return strings.Contains(stderr.String(), "ignoring STATION_URL") })
+	testenv.Until(t, "the notice", func() bool { return strings.Contains(stderr.String(), "ignoring STATION_URL") })
 }
 
 // TestMalformedLines checks that each invalid line gets a JSON-RPC error and that the session continues.
@@ -102,7 +103,7 @@ func TestCancel(t *testing.T) {
 	if _, err := session.CallTool(ctx, &mcp.CallToolParams{Name: "objects"}); err == nil {
 		t.Error("the canceled call succeeded")
 	}
-	stationtest.Until(t, "the request to be canceled", func() bool {
+	testenv.Until(t, "the request to be canceled", func() bool {
 		select {
 		case <-canceled:
 			return true

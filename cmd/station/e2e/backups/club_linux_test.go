@@ -228,7 +228,7 @@ func (c *club) contents() string {
 
 // awaitCount waits until "station state count" prints the given number.
 func (c *club) awaitCount(want int, query ...string) {
-	stationtest.Until(c.t, fmt.Sprintf("%d rows match %q", want, query), func() bool {
+	testenv.Until(c.t, fmt.Sprintf("%d rows match %q", want, query), func() bool {
 		words := strings.Fields(c.operator(append([]string{"state", "count", "club"}, query...)...))
 		return words[len(words)-1] == fmt.Sprint(want)
 	})
@@ -237,7 +237,7 @@ func (c *club) awaitCount(want int, query ...string) {
 // awaitEmail returns the nth email that the current mail server receives, with its body decoded.
 func (c *club) awaitEmail(n int) string {
 	var email []byte
-	stationtest.Until(c.t, fmt.Sprintf("email %d arrives", n), func() bool {
+	testenv.Until(c.t, fmt.Sprintf("email %d arrives", n), func() bool {
 		var err error
 		email, err = os.ReadFile(filepath.Join(c.mail.Folder, fmt.Sprintf("%d.eml", n)))
 		return err == nil

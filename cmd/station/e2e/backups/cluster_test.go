@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterBackups checks that only one station makes the backups and that another station takes over if the first one fails.
@@ -21,7 +22,7 @@ func TestClusterBackups(t *testing.T) {
 	c.CreateCounterAt(t, c.Members[2], "counter")
 	inCharge := func(station string) {
 		t.Helper()
-		stationtest.Until(t, station+" knows of a good backup", func() bool {
+		testenv.Until(t, station+" knows of a good backup", func() bool {
 			status := c.Request(http.MethodGet, c.Members[2], "/api/backups/status", "").Body
 			return strings.Contains(status, `"station_id":"`+station+`"`) && strings.Contains(status, "last_good")
 		})
@@ -29,7 +30,7 @@ func TestClusterBackups(t *testing.T) {
 	// A command can fail during an election, or if the station that runs the backups is too slow to report its status.
 	retry := func(command, want string) (out string) {
 		t.Helper()
-		stationtest.Until(t, command+" prints "+want, func() bool {
+		testenv.Until(t, command+" prints "+want, func() bool {
 			var err error
 			if out, err = stationtest.RunCommands(t, third, folder, command); err != nil {
 				t.Logf("%s: %v\n%s", command, err, out)
@@ -72,7 +73,7 @@ func TestClusterLossAdvice(t *testing.T) {
 // runUntil repeats commands at a member until they succeed and print want.
 func runUntil(t *testing.T, m *stationtest.Member, commands, want string) {
 	t.Helper()
-	stationtest.Until(t, commands+" prints "+want, func() bool {
+	testenv.Until(t, commands+" prints "+want, func() bool {
 		out, err := stationtest.RunCommands(t, &stationtest.Station{Process: m.Process, T: t}, m.Dir, commands)
 		return err == nil && strings.Contains(out, want)
 	})
@@ -89,7 +90,7 @@ func TestClusterRestoreLeavesNoCopy(t *testing.T) {
 		t.Helper()
 		for _, m := range c.Members {
 			for _, object := range []string{"shop", "cart:a"} {
-				stationtest.Until(t, "the replica of "+object+" on "+m.ID+" is up to date", func() bool {
+				testenv.Until(t, "the replica of "+object+" on "+m.ID+" is up to date", func() bool {
 					state, _ := os.ReadFile(filepath.Join(m.Dir, "data", "state", object, "state.tsv")) // may not exist
 					return strings.Contains(string(state), "MARKER") == want
 				})

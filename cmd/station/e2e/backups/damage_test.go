@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const criticalLoss = `"kind":"loss","state":"critical"`
@@ -20,7 +21,7 @@ const criticalLoss = `"kind":"loss","state":"critical"`
 // eventually repeats commands until they succeed.
 func (s site) eventually(lines string) {
 	s.T.Helper()
-	stationtest.Until(s.T, lines, func() bool {
+	testenv.Until(s.T, lines, func() bool {
 		_, err := stationtest.RunCommands(s.T, s.Station, s.dir, lines)
 		return err == nil
 	})
@@ -155,7 +156,7 @@ func TestLossOnAnotherStation(t *testing.T) {
 	c.AwaitEqual(t, "counter")
 	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/files/counter/a.txt"))
 	s.eventually(`station backup create --to new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
-	stationtest.Until(t, "health reports the loss", s.hasLoss)
+	testenv.Until(t, "health reports the loss", s.hasLoss)
 	s.eventually("station accept-loss counter --yes; station backup create --to new.tar --force")
 	if s.hasLoss() {
 		t.Error("the loss is still reported")
@@ -172,7 +173,7 @@ func TestLostStateAtTheHome(t *testing.T) {
 	c.AwaitEqual(t, "counter")
 	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/state/counter/state.tsv"))
 	s.eventually(`station backup create --to new.tar --force 2>&1 | grep "lost on station2"`)
-	stationtest.Until(t, "health reports the loss", s.hasLoss)
+	testenv.Until(t, "health reports the loss", s.hasLoss)
 	s.eventually(`station run counter POST 2>&1 | grep "has lost data"`)
 	s.eventually("station cluster move counter station1")
 	s.eventually("station run counter POST")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -49,7 +50,7 @@ func run(t *testing.T, s *stationtest.Station, commands, want string) string {
 // awaitIdle waits until the backup status contains the given field and no task is running.
 func awaitIdle(t *testing.T, s *stationtest.Station, field string) {
 	t.Helper()
-	stationtest.Until(t, "the backup status has "+field, func() bool {
+	testenv.Until(t, "the backup status has "+field, func() bool {
 		var status map[string]any
 		s.GetJSON("/api/backups/status", &status)
 		if problem := status["backup_error"]; problem != nil && field != "backup_error" {

@@ -11,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestPostgresRestoreWithWriters(t *testing.T) {
@@ -23,7 +24,7 @@ func TestPostgresRestoreWithWriters(t *testing.T) {
 	c.Add(t)
 	c.Add(t)
 	for _, m := range c.Members {
-		stationtest.Until(t, m.ID+" sees that both stations share all shards", func() bool {
+		testenv.Until(t, m.ID+" sees that both stations share all shards", func() bool {
 			var list apitypes.StationList
 			_ = json.Unmarshal([]byte(c.Request(http.MethodGet, m, "/api/cluster/stations", "").Body), &list) // empty after an error
 			total := 0

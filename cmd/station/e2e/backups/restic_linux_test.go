@@ -36,7 +36,7 @@ func startS3(t *testing.T) *s3Server {
 	cmd := exec.Command(testenv.Program(t, "rclone"), "serve", "s3", folder, "--addr", address, "--auth-key", "stationkey,"+secretKey,
 		"--config", "", "--cache-dir", t.TempDir())
 	stationtest.RunProxy(t, cmd)
-	stationtest.Until(t, "the S3 server listens", func() bool {
+	testenv.Until(t, "the S3 server listens", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})
@@ -115,7 +115,7 @@ func TestAlerts(t *testing.T) {
 		defer chat.Close()
 		s := serve(t, dir, append(env, "STATION_ALERTS="+chat.URL, "STATION_ALERT_DELAY_SECONDS=10")...)
 		cause(s)
-		stationtest.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "The backup to") })
+		testenv.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "The backup to") })
 		t.Log(alerts.String())
 		if !strings.Contains(alerts.String(), want) {
 			t.Errorf("the alert does not contain %q", want)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const allowLoopback = "STATION_OUTGOING=127.0.0.0/8"
@@ -123,7 +124,7 @@ func (a *chat) run(commands, want string) string {
 func (a *chat) read() (items int, done string) {
 	a.t.Helper()
 	var got struct{ Text, Done string }
-	stationtest.Until(a.t, a.id+" responds", func() bool {
+	testenv.Until(a.t, a.id+" responds", func() bool {
 		r := a.cluster.Request(http.MethodGet, a.cluster.Running()[0], "/objects/"+a.id, "")
 		return r.Status == http.StatusNotFound || r.Status == http.StatusOK && json.Unmarshal([]byte(r.Body), &got) == nil
 	})
@@ -139,14 +140,14 @@ func (a *chat) read() (items int, done string) {
 func (a *chat) awaitMore() *chat {
 	a.t.Helper()
 	before, _ := a.read()
-	stationtest.Until(a.t, "more items are stored", func() bool { n, _ := a.read(); return n > before })
+	testenv.Until(a.t, "more items are stored", func() bool { n, _ := a.read(); return n > before })
 	return a
 }
 
 // awaitEnd waits until the connection is closed and no request is left, and checks how many the server has received.
 func (a *chat) awaitEnd(requests int64) {
 	a.t.Helper()
-	stationtest.Until(a.t, "the request has ended", func() bool {
+	testenv.Until(a.t, "the request has ended", func() bool {
 		var list struct{ Jobs []struct{ Action string } }
 		r := a.cluster.Request(http.MethodGet, a.cluster.Running()[0], "/api/objects/"+a.id+"/jobs", "")
 		return a.open.Load() == 0 && json.Unmarshal([]byte(r.Body), &list) == nil && (len(list.Jobs) == 0 || list.Jobs[0].Action == "GET")
@@ -159,7 +160,7 @@ func (a *chat) awaitEnd(requests int64) {
 // awaitDone checks that done runs once, with a result that matches a pattern, and returns that result.
 func (a *chat) awaitDone(pattern string, requests int64) string {
 	a.t.Helper()
-	stationtest.Until(a.t, "done has run", func() bool { _, done := a.read(); return done != "" })
+	testenv.Until(a.t, "done has run", func() bool { _, done := a.read(); return done != "" })
 	a.awaitEnd(requests)
 	items, done := a.read()
 	result, more, _ := strings.Cut(done, "|")
@@ -208,7 +209,7 @@ func TestLongRequestEvents(t *testing.T) {
 	for _, command := range []string{"run $ID DELETE", "run $ID PUT", "jobs cancel $ID model", "rm $ID --yes"} {
 		t.Run(command, func(t *testing.T) {
 			for _, a := range []*chat{p.open(t), p.ask(t, "", hang)} {
-				stationtest.Until(t, "the request has arrived", func() bool { return a.requests.Load() == 1 })
+				testenv.Until(t, "the request has arrived", func() bool { return a.requests.Load() == 1 })
 				a.run("station jobs ls $ID | grep -E '^open.*model.*POST http'\nstation "+command, "")
 				before, _ := a.read()
 				a.awaitEnd(1)
@@ -239,7 +240,7 @@ function tokens(batch) state.set("code", "new") old(batch) end`)
 // checkRestore restores an open request and one that waits for a retry, first in place and then into an empty station.
 func checkRestore(t *testing.T, p *provider) {
 	open, waiting := p.open(t), p.ask(t, "", respond(429, "590"))
-	stationtest.Until(t, "the first attempt has failed", func() bool {
+	testenv.Until(t, "the first attempt has failed", func() bool {
 		return strings.Contains(waiting.run("station logs $ID", ""), "retry")
 	})
 	file, _ := backUp(t, p.cluster.Members[0])
@@ -264,7 +265,7 @@ func TestLongRequestsAcrossCrashes(t *testing.T) {
 	c.Start(t, m)
 	stored := p.open(t)
 	renewed := p.ask(t, "url=$URL", func(http.ResponseWriter, *http.Request) { time.Sleep(17 * time.Second) }) // outlasts a stand-in
-	stationtest.Until(t, "the request has arrived", func() bool { return renewed.requests.Load() == 1 })
+	testenv.Until(t, "the request has arrived", func() bool { return renewed.requests.Load() == 1 })
 	must(t, syscall.Kill(stationOf(t, m).PluginPID("storage-tsv"), syscall.SIGKILL))
 	for _, a := range []*chat{stopped, killed} {
 		a.awaitDone("interrupted", 1)
@@ -290,7 +291,7 @@ func TestLongRequestsOnRaft(t *testing.T) {
 	c.Move(t, "chat", c.Members[1])
 	c.Move(t, "chat", c.Members[2])
 	failed := []*chat{p.open(t), p.open(t), p.ask(t, "", hang)}
-	stationtest.Until(t, "the request has arrived", func() bool { return failed[2].requests.Load() == 1 })
+	testenv.Until(t, "the request has arrived", func() bool { return failed[2].requests.Load() == 1 })
 	c.Members[2].Kill()
 	for _, a := range append(failed, moved) {
 		a.awaitDone("interrupted", 1)
@@ -312,7 +313,7 @@ func TestConflictOfBatches(t *testing.T) {
 	heal()
 	a.awaitDone("interrupted", 1)
 	c.Start(t, c.Members[2])
-	stationtest.Until(t, "the conflict is listed", func() bool { return strings.Contains(a.run("station cluster conflicts ls", ""), a.id) })
+	testenv.Until(t, "the conflict is listed", func() bool { return strings.Contains(a.run("station cluster conflicts ls", ""), a.id) })
 	a.run("! station cluster conflicts apply $ID --force --yes", "includes a job")
 	a.run("station cluster conflicts discard 'chat:*' --yes", "")
 	a.awaitDone("interrupted", 1)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestTransfersOnOneStation(t *testing.T) { checkTransfers(t, standalone(t), 200, 10) }
@@ -25,7 +26,7 @@ func TestStationFailsDuringBackup(t *testing.T) {
 	c.SaveSource(t, first, "large", `function POST(r) files.put(r.name, string.rep("x", 1024 * 1024)) end`)
 	c.Move(t, "large", first)
 	for _, name := range strings.Split("abcdefghijklmnopqrstuvwxyz", "") { // more than the sockets can buffer
-		stationtest.Until(t, "a file is written", func() bool {
+		testenv.Until(t, "a file is written", func() bool {
 			return c.Request(http.MethodPost, first, "/objects/large?name="+name, "").Status == http.StatusNoContent
 		})
 	}
@@ -38,7 +39,7 @@ func TestStationFailsDuringBackup(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "backup.tar")
 	must(t, os.WriteFile(file, content, 0o600))
 	run(t, stationOf(t, first), "station backup verify "+file, "the backup is inconsistent")
-	stationtest.Until(t, "a backup is consistent", func() bool {
+	testenv.Until(t, "a backup is consistent", func() bool {
 		_, out := backUp(t, first)
 		return !strings.Contains(out, "inconsistent")
 	})

@@ -74,7 +74,7 @@ func openAccounts(t *testing.T, c *stationtest.Cluster, n int) *stationtest.Bank
 		bank.Accounts = append(bank.Accounts, fmt.Sprintf("account%d:a%d", i%len(c.Members), i))
 	}
 	for _, name := range bank.Accounts[:n/2] {
-		stationtest.Until(t, name+" exists", func() bool {
+		testenv.Until(t, name+" exists", func() bool {
 			return bank.Request(http.MethodPut, "/objects/"+name, "").Status == http.StatusNoContent
 		})
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // site is a station with its working directory.
@@ -69,7 +70,7 @@ func (r *restoreRun) awaitWrite(t *testing.T, m *stationtest.Member, object stri
 
 func (r *restoreRun) awaitStatus(t *testing.T, m *stationtest.Member, method, path string, status int) (body string) {
 	t.Helper()
-	stationtest.Eventually(t, fmt.Sprintf("%s %s on %s returns %d", method, path, m.ID, status), func() error {
+	testenv.Eventually(t, fmt.Sprintf("%s %s on %s returns %d", method, path, m.ID, status), func() error {
 		a := r.Request(method, m, path, "")
 		if body = a.Body; a.Status != status {
 			return fmt.Errorf("got %d %s", a.Status, a.Body)
@@ -138,7 +139,7 @@ func (r *restoreRun) checkRestoreLosesNothing(t *testing.T) {
 	}
 	awaitWrites := func() {
 		want := count.Load() + 3*int64(len(written))
-		stationtest.Until(t, "more writes succeed", func() bool { return count.Load() >= want })
+		testenv.Until(t, "more writes succeed", func() bool { return count.Load() >= want })
 	}
 	awaitWrites()
 	out := r.run("station restore --from whole.tar --yes")
@@ -196,7 +197,7 @@ func (r *restoreRun) checkKillEndsFreeze(t *testing.T) {
 			r.Request(http.MethodPut, restorer, "/api/restore?replace=true", backup)
 		}
 	})
-	stationtest.Until(t, watched+" is frozen", func() bool { return strings.Contains(r.write(other, watched, "k").Body, `"restoring"`) })
+	testenv.Until(t, watched+" is frozen", func() bool { return strings.Contains(r.write(other, watched, "k").Body, `"restoring"`) })
 	restorer.Kill()
 	for _, m := range r.Running() {
 		for _, cart := range r.carts {

@@ -40,7 +40,7 @@ func TestManyInstancesOnPostgres(t *testing.T) {
 		start := time.Now()
 		s.launch(t)
 		defer s.Shutdown()
-		stationtest.Until(t, "the job has run", func() bool {
+		testenv.Until(t, "the job has run", func() bool {
 			return strings.Contains(string(s.Fetch("GET", "/api/objects/cart/state", nil, http.StatusOK)), fmt.Sprint(`"9":`, turn+1))
 		})
 		return time.Since(start).Seconds() * 1000
@@ -69,7 +69,7 @@ func seedCarts(t *testing.T, url string, n int) *carts {
 	}
 	s := launchCarts(t, 0, stationtest.PostgresFlags(t, url)...)
 	s.save(remindingCart)
-	stationtest.Until(t, "the options are applied", func() bool { return !s.status().Updating })
+	testenv.Until(t, "the options are applied", func() bool { return !s.status().Updating })
 	s.write(0)
 	s.Shutdown()
 

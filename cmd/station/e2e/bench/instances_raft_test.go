@@ -36,7 +36,7 @@ func TestManyInstancesOnRaft(t *testing.T) {
 	disrupt := func(what string, do func()) {
 		began := time.Now()
 		do()
-		stationtest.Until(t, "an instance responds", func() bool {
+		testenv.Until(t, "an instance responds", func() bool {
 			return c.Request("POST", c.Members[0], "/objects/"+last, "").Status == http.StatusOK
 		})
 		t.Logf("%s: %v", what, time.Since(began))

@@ -125,7 +125,7 @@ func TestSaveWithManyInstances(t *testing.T) {
 		began, n := time.Now(), s.status().Count
 		s.save(cartScript + " object.instances.expire = 1")
 		for left := n; left > 0; left -= n / 10 {
-			stationtest.Until(t, "another tenth has expired", func() bool { return s.status().Count <= left-n/10 })
+			testenv.Until(t, "another tenth has expired", func() bool { return s.status().Count <= left-n/10 })
 		}
 		t.Logf("%d instances: expiration %v", n, time.Since(began))
 		s.Shutdown()

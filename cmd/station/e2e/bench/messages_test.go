@@ -36,7 +36,7 @@ func TestMessageRate(t *testing.T) {
 		before, began := s.CountOf("/objects/receiver"), time.Now()
 		call("/objects/sender")
 		rate := float64(s.CountOf("/objects/receiver")-before) / time.Since(began).Seconds()
-		stationtest.Until(t, "the backlog is gone", func() bool { return s.CountOf("/objects/receiver") == s.CountOf("/objects/sender") })
+		testenv.Until(t, "the backlog is gone", func() bool { return s.CountOf("/objects/receiver") == s.CountOf("/objects/sender") })
 		return rate
 	}
 	var ratios []float64

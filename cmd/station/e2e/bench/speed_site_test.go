@@ -313,7 +313,7 @@ func startPeer(t *testing.T, name, program, work, addr string, args ...string) s
 			_ = cmd.Wait()         // reports the signal
 		},
 	}
-	stationtest.Until(t, name+" serves the site", func() bool {
+	testenv.Until(t, name+" serves the site", func() bool {
 		status, _, _ := s.call(request{http.MethodGet, "/page", ""}) // fails until the server listens
 		return status == http.StatusOK
 	})

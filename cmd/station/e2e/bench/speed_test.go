@@ -249,7 +249,7 @@ func (r *report) run(t *testing.T, c benchCase) measured {
 func stableCount(t *testing.T, counts func() int) (n int) {
 	t.Helper()
 	n = counts()
-	stationtest.Until(t, "the count is stable", func() bool {
+	testenv.Until(t, "the count is stable", func() bool {
 		time.Sleep(20 * time.Millisecond) // longer than a request takes
 		before := n
 		n = counts()

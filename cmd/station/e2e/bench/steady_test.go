@@ -94,7 +94,7 @@ func TestSteady(t *testing.T) {
 			pids := s.Station.Plugins()
 			s.Kill()
 			for name, pid := range pids {
-				stationtest.Until(t, name+" exits with the kernel", func() bool { return stationtest.Exited(pid) })
+				testenv.Until(t, name+" exits with the kernel", func() bool { return stationtest.Exited(pid) })
 			}
 			s.Station = stationtest.LaunchIn(t, work)
 			s.url.Store(s.Process.URL)
@@ -104,7 +104,7 @@ func TestSteady(t *testing.T) {
 			if err := syscall.Kill(pid, syscall.SIGKILL); pid == 0 || err != nil {
 				t.Fatalf("%s (%d): %v", victim, pid, err)
 			}
-			stationtest.Until(t, "another "+victim+" runs", func() bool {
+			testenv.Until(t, "another "+victim+" runs", func() bool {
 				p := s.Station.Plugins()[victim]
 				members[victim] = p
 				return p != 0 && p != pid
@@ -155,7 +155,7 @@ func (s *endurance) checkAlive(members map[string]int) {
 func (s *endurance) awaitTraffic() {
 	s.t.Helper()
 	counted, read := s.counted.Load(), s.read.Load()
-	stationtest.Until(s.t, "traffic is flowing", func() bool { return s.counted.Load() > counted+5 && s.read.Load() > read+20 })
+	testenv.Until(s.t, "traffic is flowing", func() bool { return s.counted.Load() > counted+5 && s.read.Load() > read+20 })
 }
 
 // client sends reads and increments until the test stops it.

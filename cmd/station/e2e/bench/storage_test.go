@@ -104,7 +104,7 @@ func (s *store) kill() time.Duration {
 	if err := syscall.Kill(s.sup.Status().PID, syscall.SIGKILL); err != nil {
 		s.t.Fatal(err)
 	}
-	stationtest.Until(s.t, "the storage plugin has restarted", func() bool {
+	testenv.Until(s.t, "the storage plugin has restarted", func() bool {
 		b, err := s.Boot(s.t.Context())
 		return err == nil && b.Number > before
 	})

@@ -87,14 +87,14 @@ func (s *waitingStation) start(prefix string, n int, kind string) {
 }
 
 func (s *waitingStation) awaitOpen(n int) {
-	stationtest.Until(s.T, fmt.Sprint(n, " requests are open"), func() bool { return s.open.Load() == int64(n) })
+	testenv.Until(s.T, fmt.Sprint(n, " requests are open"), func() bool { return s.open.Load() == int64(n) })
 }
 
 // email returns the time that another script needs for its first email.
 func (s *waitingStation) email() time.Duration {
 	began := time.Now()
 	s.Fetch(http.MethodPost, "/objects/mailer", nil, http.StatusNoContent)
-	stationtest.Until(s.T, "the email has arrived", func() bool { files, _ := os.ReadDir(s.inbox); return len(files) > 0 })
+	testenv.Until(s.T, "the email has arrived", func() bool { files, _ := os.ReadDir(s.inbox); return len(files) > 0 })
 	took := time.Since(began)
 	stationtest.Within(s.T, "the email", took, time.Second)
 	return took

@@ -134,7 +134,7 @@ func compareWatched(t *testing.T, watchers, users int) float64 {
 		}
 		return true
 	}
-	stationtest.Until(t, "every watcher has the first value", upToDate)
+	testenv.Until(t, "every watcher has the first value", upToDate)
 	stations, names := [2]*listStation{plain, watched}, [2]string{"without", "with"}
 	var medians [2][]time.Duration
 	var ratios []float64
@@ -143,7 +143,7 @@ func compareWatched(t *testing.T, watchers, users int) float64 {
 		for i := range stations {
 			i = (i + pair) % 2 // alternate which station goes first
 			o := stations[i].writeSteadily()
-			lag = max(lag, stationtest.Until(t, "every watcher has the last value", upToDate))
+			lag = max(lag, testenv.Until(t, "every watcher has the last value", upToDate))
 			medians[i] = append(medians[i], o.p50)
 			t.Logf("%s watchers: %.0f/s, p50 %s, p99 %s", names[i], o.rate(), brief(o.p50), brief(o.p99))
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const (
@@ -145,7 +146,7 @@ func TestAgentRecipe(t *testing.T) {
 	streaming(story)
 	v.press("Stop")
 	answered(story)
-	stationtest.Until(t, "the connection is closed", func() bool { return model.open.Load() == 0 })
+	testenv.Until(t, "the connection is closed", func() bool { return model.open.Load() == 0 })
 
 	ask("Remember my flight.")
 	v.waitForText("wants to use save_note")

@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // appSource is a typical Vite app. Each of its source files contains the build name.
@@ -117,7 +118,7 @@ func openAppPage(t *testing.T, ctx context.Context, address string, builds ...st
 	t.Helper()
 	do(t, ctx, navigate(address))
 	var heading string
-	stationtest.Until(t, address+" shows its heading", func() bool {
+	testenv.Until(t, address+" shows its heading", func() bool {
 		var err error
 		heading, err = chromedp.Run(ctx, chromedp.Evaluate[string]("document.querySelector('h1').textContent"))
 		return err == nil && heading != ""

@@ -106,7 +106,7 @@ func newTab(t *testing.T, ctx context.Context, actions ...chromedp.Action[chrome
 	before := tabs()
 	do(t, ctx, actions...)
 	var opened []target.ID
-	stationtest.Until(t, "a tab opens", func() bool {
+	testenv.Until(t, "a tab opens", func() bool {
 		opened = slices.DeleteFunc(tabs(), func(id target.ID) bool { return slices.Contains(before, id) })
 		return len(opened) > 0
 	})
@@ -126,7 +126,7 @@ func waitForElementText(t *testing.T, ctx context.Context, element, want string)
 // waitForCondition waits until a JavaScript expression is true. The page may navigate in the meantime.
 func waitForCondition(t *testing.T, ctx context.Context, what, condition string) {
 	t.Helper()
-	stationtest.Until(t, what, func() bool {
+	testenv.Until(t, what, func() bool {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
 		defer cancel()
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool](condition))

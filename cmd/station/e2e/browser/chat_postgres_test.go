@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestChatSurvivesFailoverOnPostgres is TestChatSurvivesFailover on shared storage, where only draining a station moves an object.
@@ -27,7 +28,7 @@ func TestChatSurvivesFailoverOnPostgres(t *testing.T) {
 	}
 	handOver := func(from *stationtest.Station, name string) *stationtest.Station {
 		to := start(name)
-		stationtest.Until(t, name+" has shards", func() bool {
+		testenv.Until(t, name+" has shards", func() bool {
 			var list apitypes.StationList
 			if err := json.Unmarshal(from.Fetch("GET", "/api/cluster/stations", nil, 200), &list); err != nil {
 				t.Fatal(err)

@@ -132,7 +132,7 @@ func TestChatSurvivesFailover(t *testing.T) {
 	front, first, second := c.Members[0], c.Members[1], c.Members[2]
 	ada, bob := newVisitor(t), newVisitor(t)
 	deployChat(t, t.TempDir(), front.URL)
-	stationtest.Until(t, "all stations serve the chat", func() bool {
+	testenv.Until(t, "all stations serve the chat", func() bool {
 		return c.Request("GET", first, "/objects/chat", "").Status == 200 && c.Request("GET", second, "/objects/chat", "").Status == 200
 	})
 	c.Move(t, "chat", front) // so that the stations have nothing to balance
@@ -178,14 +178,14 @@ func TestSocketRenewal(t *testing.T) {
 	bothListen := func() bool {
 		return strings.Contains(string(s.Fetch("GET", "/metrics", nil, 200)), "\nstation_listeners 2\n")
 	}
-	stationtest.Until(t, "the close function has run", bothListen)
+	testenv.Until(t, "the close function has run", bothListen)
 	do(t, ctx, chromedp.Evaluate[chromedp.Void](`void send([]).catch(error => send({ text: error.code }))`))
 	bob.Want("during", "bad_json")
 
 	do(t, ctx, navigate("about:blank"))
 	bob.Want(`{"left":"ada"}`)
 	do(t, ctx, chromedp.Evaluate[chromedp.Void](`history.back()`))
-	stationtest.Until(t, "the page reconnects after the Back button", bothListen)
+	testenv.Until(t, "the page reconnects after the Back button", bothListen)
 	s.Shutdown()
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // saveSource saves a script through the API, as another user would. source is the request body.
@@ -197,7 +198,7 @@ func TestConsoleErrorsInCode(t *testing.T) {
 func (o operator) waitForNoText(text string) {
 	o.t.Helper()
 	const pageText = `document.querySelector("main").innerText + (document.querySelector(".editor")?.shadowRoot.textContent ?? "")`
-	stationtest.Until(o.t, "the page does not contain "+text, func() bool {
+	testenv.Until(o.t, "the page does not contain "+text, func() bool {
 		content, err := chromedp.Run(o.ctx, chromedp.Evaluate[string](pageText))
 		return err == nil && !strings.Contains(content, text)
 	})

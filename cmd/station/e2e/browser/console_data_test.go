@@ -14,6 +14,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // setKey sets a key through the API, as another user would.
@@ -39,7 +40,7 @@ func checkKey(s *stationtest.Station, object, key, value string) {
 // waitForKey waits until a key has the given JSON value. Use it while the console's request may still be in flight.
 func waitForKey(s *stationtest.Station, object, key, value string) {
 	s.T.Helper()
-	stationtest.Until(s.T, "the key "+key+" is "+value, func() bool {
+	testenv.Until(s.T, "the key "+key+" is "+value, func() bool {
 		_, ok := readKey(s, object, key, value)
 		return ok
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // callAll calls each object with GET and ignores the status.
@@ -136,7 +137,7 @@ func TestConsoleSeesRestart(t *testing.T) {
 	o.waitForText("brand_new")
 	o.waitForText("storage tsv")
 	o.press("Reload")
-	stationtest.Until(t, "the reloaded page no longer offers a reload", func() bool {
+	testenv.Until(t, "the reloaded page no longer offers a reload", func() bool {
 		text, err := chromedp.Run(o.ctx, chromedp.Evaluate[string]("document.body.innerText"))
 		return err == nil && strings.Contains(text, "brand_new") && !strings.Contains(text, "Reload")
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // expandEntry expands the log entry, or group of entries, with the given level and message.
@@ -64,7 +65,7 @@ end`})
 	o.expandEntry("error no card")
 	call()
 	o.press("5 new")
-	stationtest.Until(t, "all entries are shown and collapsed", func() bool { return len(o.logRows()) == 4 })
+	testenv.Until(t, "all entries are shown and collapsed", func() bool { return len(o.logRows()) == 4 })
 	o.waitForText("× 6") // the warnings from both calls
 
 	o.expandEntry("error no card")
@@ -72,7 +73,7 @@ end`})
 	o.enter("the newer one", `(e => (e?.focus(), e))(document.querySelector(".singles button"))`)
 	o.press("ada")
 	o.waitForURL("/console/logs?customer=ada")
-	stationtest.Until(t, "this customer's two entries form one row", func() bool {
+	testenv.Until(t, "this customer's two entries form one row", func() bool {
 		all := o.logRows()
 		return len(all) == 1 && strings.Contains(all[0], "× 2")
 	})
@@ -82,12 +83,12 @@ end`})
 
 	o.press("Errors")
 	o.waitForURL("/console/logs?level=error%2Ccritical")
-	stationtest.Until(t, "there are only errors", func() bool { return len(o.logRows()) == 1 })
+	testenv.Until(t, "there are only errors", func() bool { return len(o.logRows()) == 1 })
 	o.press("All")
 	o.waitForURL("/console/logs")
 	o.write("Search logs", "BOLD")
 	o.waitForURL("/console/logs?q=BOLD")
-	stationtest.Until(t, "the search results have replaced the previous rows", func() bool {
+	testenv.Until(t, "the search results have replaced the previous rows", func() bool {
 		all := o.logRows()
 		return len(all) == 1 && strings.Contains(all[0], "<b>bold</b>")
 	})

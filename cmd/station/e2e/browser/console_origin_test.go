@@ -7,7 +7,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleRunsNoObjectCode checks that content from an object never loads as a document or script in the console's origin.
@@ -41,7 +41,7 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 
 	o.write("Path", "/dot")
 	o.press("Try Ctrl ↵")
-	stationtest.Until(t, "the GIF is shown", func() bool {
+	testenv.Until(t, "the GIF is shown", func() bool {
 		shown, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](`document.querySelector("img[src^='blob:']")?.naturalWidth == 1`))
 		return err == nil && shown
 	})

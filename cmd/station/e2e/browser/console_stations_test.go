@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleStandaloneStation checks that a standalone station shows its status and explains how to start a cluster.
@@ -32,7 +33,7 @@ func TestConsoleStations(t *testing.T) {
 	shop := c.CreateCounterAt(t, c.Members[0], "shop")
 	runsAt := func(m *stationtest.Member) {
 		t.Helper()
-		stationtest.Until(t, "shop runs on "+m.ID, func() bool {
+		testenv.Until(t, "shop runs on "+m.ID, func() bool {
 			var status struct{ Home string }
 			a := c.Request(http.MethodGet, m, "/api/objects/shop/status", "")
 			return a.Status == http.StatusOK && json.Unmarshal([]byte(a.Body), &status) == nil && status.Home == m.ID

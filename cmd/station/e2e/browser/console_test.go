@@ -18,6 +18,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // operator uses the console on a desktop screen with only the keyboard. It finds buttons, links and fields by their accessible names.
@@ -96,7 +97,7 @@ func poll[T any](ctx context.Context, action chromedp.Action[T]) (T, error) {
 // focus waits for a button, link or field with the given name, and focuses it.
 func (o operator) focus(name string) {
 	o.t.Helper()
-	stationtest.Until(o.t, fmt.Sprintf("the page has %q", name), func() bool {
+	testenv.Until(o.t, fmt.Sprintf("the page has %q", name), func() bool {
 		found, err := poll(o.ctx, chromedp.Evaluate[bool]("!!"+fmt.Sprintf(focusByName, strconv.Quote(name))))
 		return err == nil && found
 	})
@@ -119,7 +120,7 @@ func (o operator) enter(name, script string) {
 // the element is looked up again.
 func (o operator) sendKeysUntil(name, script, event string, keys func()) {
 	o.t.Helper()
-	stationtest.Until(o.t, fmt.Sprintf("%q receives a %s event", name, event), func() bool {
+	testenv.Until(o.t, fmt.Sprintf("%q receives a %s event", name, event), func() bool {
 		found, err := poll(o.ctx, chromedp.Evaluate[bool](fmt.Sprintf(`(e => {
 			isLost = true
 			e?.addEventListener(%q, () => (isLost = false), { capture: true, once: true })
@@ -176,7 +177,7 @@ func (o operator) keysOn(name, key string, held ...chromedp.Modifier) {
 // waitForURL waits until the page's URL ends with address.
 func (o operator) waitForURL(address string) {
 	o.t.Helper()
-	stationtest.Until(o.t, "the address ends in "+address, func() bool {
+	testenv.Until(o.t, "the address ends in "+address, func() bool {
 		at, err := poll(o.ctx, chromedp.Location())
 		return err == nil && strings.HasSuffix(at, address)
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // post calls an object as an API client would.
@@ -23,7 +24,7 @@ func post(s *stationtest.Station, object, body string, want int) {
 // waitForFocus waits until the named element has focus.
 func (o operator) waitForFocus(name string) {
 	o.t.Helper()
-	stationtest.Until(o.t, "the focus is on "+name, func() bool {
+	testenv.Until(o.t, "the focus is on "+name, func() bool {
 		on, err := chromedp.Run(o.ctx, chromedp.Evaluate[string]("document.activeElement.computedName"))
 		return err == nil && on == name
 	})
@@ -90,7 +91,7 @@ func TestConsoleSendsOnce(t *testing.T) {
 	o.waitForText("real call")
 	o.waitForFocus("Send")
 	ends := func() {
-		stationtest.Until(t, "no call is in flight", func() bool {
+		testenv.Until(t, "no call is in flight", func() bool {
 			isReady, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](`document.activeElement.ariaDisabled == "false"`))
 			return err == nil && isReady
 		})

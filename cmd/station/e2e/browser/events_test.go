@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // frontProxy is a reverse proxy that keeps a site's address the same while the station behind it changes.
@@ -101,7 +102,7 @@ func TestEventsClient(t *testing.T) {
 	}
 	expectListeners := func(n int) {
 		t.Helper()
-		stationtest.Until(t, fmt.Sprintf("the station has %d listeners", n), func() bool {
+		testenv.Until(t, fmt.Sprintf("the station has %d listeners", n), func() bool {
 			return strings.Contains(string(s.Fetch("GET", "/metrics", nil, 200)), fmt.Sprintf("\nstation_listeners %d\n", n))
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestBackAfterLogout checks that the browser's history does not show a member's page after logout.
@@ -25,7 +26,7 @@ func TestBackAfterLogout(t *testing.T) {
 		waitForElementText(t, ctx, "h1", "Log in")
 		do(t, ctx, chromedp.Evaluate[chromedp.Void]("history.back()"))
 		var heading string
-		stationtest.Until(t, "the browser has gone back", func() bool {
+		testenv.Until(t, "the browser has gone back", func() bool {
 			var err error
 			const script = `location.pathname == "/bills" && document.querySelector("h1").textContent`
 			heading, err = chromedp.Run(ctx, chromedp.Evaluate[string](script))

@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // navigate opens a URL and waits until the page has loaded.
@@ -40,7 +41,7 @@ func navigate(url string) chromedp.Action[chromedp.Void] {
 			if ctx.Err() != nil || time.Since(began) > stationtest.Patience {
 				return fmt.Errorf("%s did not finish loading", url)
 			}
-			stationtest.Backoff(began)
+			testenv.Backoff(began)
 		}
 		return nil
 	})

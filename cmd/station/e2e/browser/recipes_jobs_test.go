@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func useMonitor(v visitor, own, _ string) {
@@ -55,7 +56,7 @@ func useNews(v visitor, own, public string) {
 func (v visitor) waitForJobResult(url, text string) {
 	v.t.Helper()
 	v.waitForText("Remove") // the form has been submitted
-	stationtest.Until(v.t, "the page shows "+text, func() bool {
+	testenv.Until(v.t, "the page shows "+text, func() bool {
 		return strings.Contains(stationtest.Send(v.t, stationtest.LoopbackClient(), "GET", url, "", nil).Body, text)
 	})
 	v.open(url)

@@ -20,7 +20,7 @@ import (
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 //go:embed testdata/sites/ways.js
@@ -181,7 +181,7 @@ func byUser(p *runtime.EvaluateParams) { p.UserGesture = new(true) }
 // await waits until the given request has been recorded, and returns all recorded requests.
 func (a *requestRecorder) await(t *testing.T, way, target string) (recorded []recordedRequest) {
 	t.Helper()
-	stationtest.Until(t, "a request to "+target+" by "+way, func() bool {
+	testenv.Until(t, "a request to "+target+" by "+way, func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		recorded = slices.Clone(a.requests)
@@ -193,7 +193,7 @@ func (a *requestRecorder) await(t *testing.T, way, target string) (recorded []re
 // closeTabs closes all other tabs and waits until they are gone.
 func closeTabs(t *testing.T, ctx context.Context) {
 	t.Helper()
-	stationtest.Until(t, "the other tabs are closed", func() bool {
+	testenv.Until(t, "the other tabs are closed", func() bool {
 		all, err := chromedp.Targets(ctx)
 		if err != nil {
 			t.Fatal(err)

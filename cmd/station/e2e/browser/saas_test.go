@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSaaSRecipe follows a customer from the sign-up to a guarded socket. TestDomainInBrowser, in ../https, covers a working domain.
@@ -66,7 +67,7 @@ func TestSaaSRecipe(t *testing.T) {
 	tablet.fill("Email address", "ada@acme.com")
 	tablet.press("I forgot my password")
 	var email []byte
-	stationtest.Eventually(t, "the email arrives", func() error {
+	testenv.Eventually(t, "the email arrives", func() error {
 		email, err = os.ReadFile(filepath.Join(mail.Folder, "1.eml"))
 		return err
 	})

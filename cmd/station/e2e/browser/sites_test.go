@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // diary is a site for visitors who log in.
@@ -209,7 +210,7 @@ func saveDownloads(t *testing.T, ctx context.Context, folder string) {
 // waitForFile waits until a file has the given content.
 func waitForFile(t *testing.T, path, want string) {
 	t.Helper()
-	stationtest.Until(t, path+" contains "+want, func() bool {
+	testenv.Until(t, path+" contains "+want, func() bool {
 		text, err := os.ReadFile(path)
 		return err == nil && string(text) == want
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const todoRecipe = "docs/recipes/built-app"
@@ -166,7 +167,7 @@ func startVite(t *testing.T, web string) string {
 	vite.Dir = web
 	stationtest.RunProxy(t, vite)
 	site := stationtest.SiteURL("todo", "http://"+address)
-	stationtest.Until(t, "Vite serves the app", func() bool {
+	testenv.Until(t, "Vite serves the app", func() bool {
 		return stationtest.Get(t.Context(), stationtest.LoopbackClient(), site).Status == http.StatusOK
 	})
 	return site

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // visitor browses pages on a phone-sized screen with only the keyboard. It finds fields and buttons by their accessible names.
@@ -110,7 +111,7 @@ func (v visitor) waitForText(text string) {
 		if time.Since(began) > stationtest.Patience {
 			v.t.Fatalf("the page does not contain %q; got %q", text, content)
 		}
-		stationtest.Backoff(began)
+		testenv.Backoff(began)
 		ctx, cancel := context.WithTimeout(v.ctx, 5*time.Second) // a document that is being replaced may never respond
 		now, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState != "complete" ? "" : document.body.innerText +
 			[...document.querySelectorAll("*")].map(element => element.shadowRoot?.textContent ?? "").join("")`))

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterAlerts checks that every station reports the whole cluster's problems. When the station that sends alerts fails, another
@@ -37,13 +38,13 @@ func TestClusterAlerts(t *testing.T) {
 	c := stationtest.NewCluster(t, 3, "STATION_ALERTS="+chat.URL, "STATION_ALERT_DELAY_SECONDS=30")
 	reports := func(at *stationtest.Member, what string) {
 		t.Helper()
-		stationtest.Until(t, at.ID+" reports that "+what, func() bool {
+		testenv.Until(t, at.ID+" reports that "+what, func() bool {
 			a := c.Request(http.MethodGet, at, "/health/summary", "")
 			return a.Status == http.StatusOK && strings.Contains(strings.ToLower(a.Body), what)
 		})
 	}
 	c.SaveSource(t, c.Members[1], "shop", `function GET() error("no price") end`)
-	stationtest.Until(t, "the shop fails", func() bool {
+	testenv.Until(t, "the shop fails", func() bool {
 		return c.Request(http.MethodGet, c.Members[0], "/objects/shop", "").Status == http.StatusInternalServerError
 	})
 	for _, m := range c.Members {
@@ -56,7 +57,7 @@ func TestClusterAlerts(t *testing.T) {
 		reports(m, "the station station1 is not responding")
 	}
 	time.Sleep(20 * time.Second) // most of the alert delay, which would otherwise use up the timeout of the wait below
-	stationtest.Until(t, "an alert arrives", func() bool { mu.Lock(); defer mu.Unlock(); return len(alerts) > 0 })
+	testenv.Until(t, "an alert arrives", func() bool { mu.Lock(); defer mu.Unlock(); return len(alerts) > 0 })
 	mu.Lock()
 	defer mu.Unlock()
 	want := regexp.MustCompile(`^station2: (The disks? .* and t|T)he station station1 is not responding\.\n(- The disk .*\n)*` +

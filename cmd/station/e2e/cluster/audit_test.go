@@ -11,6 +11,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestAuditInCluster checks that every station lists the changes made anywhere in the cluster. A forwarded request must produce exactly one
@@ -24,7 +25,7 @@ func TestAuditInCluster(t *testing.T) {
 	c.AwaitSource(t, "shop", source, 1)
 	c.Move(t, "shop", home)
 	c.AwaitServing(t, home, "shop")
-	stationtest.Until(t, "the forwarded edit succeeds", func() bool {
+	testenv.Until(t, "the forwarded edit succeeds", func() bool {
 		return c.Request(http.MethodPut, other, "/api/objects/shop/state?key=k", "1").Status == http.StatusOK
 	})
 
@@ -39,7 +40,7 @@ func TestAuditInCluster(t *testing.T) {
 	want := []string{"operator source.save on " + other.ID, "operator state.set on " + home.ID}
 	for _, m := range c.Members {
 		var page apitypes.AuditPage
-		stationtest.Until(t, "all stations respond", func() bool {
+		testenv.Until(t, "all stations respond", func() bool {
 			page = read(m, "outcome=ok")
 			return len(page.MissingStations) == 0
 		})

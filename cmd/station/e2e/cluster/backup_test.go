@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterBackup uses one station to back up objects that have different homes. It restores them through another station and then into a
@@ -28,7 +29,7 @@ func TestClusterBackup(t *testing.T) {
 	count := func(object string, want int) {
 		t.Helper()
 		var a stationtest.Result
-		stationtest.Until(t, "a call completes", func() bool {
+		testenv.Until(t, "a call completes", func() bool {
 			a = c.Request(http.MethodPost, c.Members[0], "/objects/"+object, "")
 			return !a.Retryable() && a.Status != http.StatusNotFound // the home may not have the script yet
 		})
@@ -39,7 +40,7 @@ func TestClusterBackup(t *testing.T) {
 	awaitSource := func(name, want string) { // an empty want means that the script is out of service
 		t.Helper()
 		for _, m := range c.Members {
-			stationtest.Until(t, name+" is up to date on "+m.ID, func() bool {
+			testenv.Until(t, name+" is up to date on "+m.ID, func() bool {
 				text, _ := c.Source(m, name)
 				return text == want
 			})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestChangesInCluster follows an object's change stream on a station that is not the object's home.
@@ -50,7 +51,7 @@ func TestChangesInCluster(t *testing.T) {
 		t.Helper()
 		for range times {
 			n++
-			stationtest.Until(t, "a call succeeds", func() bool {
+			testenv.Until(t, "a call succeeds", func() bool {
 				return c.Request(http.MethodPost, home, fmt.Sprintf("/objects/watched?n=%d", n), "").Status < http.StatusBadRequest
 			})
 		}
@@ -64,7 +65,7 @@ func TestChangesInCluster(t *testing.T) {
 	l.waitFor(t, `"version":2,"home":"`+next.ID+`"`)
 	call(20)
 	logged := regexp.MustCompile(`"object_id":"watched".*"message":"call `)
-	stationtest.Until(t, "station logs -f prints the entries of other stations", func() bool {
+	testenv.Until(t, "station logs -f prints the entries of other stations", func() bool {
 		return len(logged.FindAllString(printed.String(), -1)) >= n
 	})
 	if got := len(logged.FindAllString(printed.String(), -1)); got != n {
@@ -79,19 +80,19 @@ func TestChangesInCluster(t *testing.T) {
 	c.Start(t, observer)
 	// The stream reports only changes made after the reset event. A client must request earlier changes separately.
 	reset := regexp.MustCompile(`"reset":true,"since":"([^"]+)"`)
-	stationtest.Until(t, "the stream restarts", func() bool { return len(reset.FindAllString(l.all(), -1)) > 1 })
+	testenv.Until(t, "the stream restarts", func() bool { return len(reset.FindAllString(l.all(), -1)) > 1 })
 	call(5)
 	resets := reset.FindAllStringSubmatch(l.all(), -1)
 	if len(resets) != 2 {
 		t.Fatalf("got %d resets, want one at the start and one after the restart", len(resets))
 	}
-	stationtest.Until(t, "the log has the entry from the station's downtime", func() bool {
+	testenv.Until(t, "the log has the entry from the station's downtime", func() bool {
 		logs := c.Request(http.MethodGet, observer, "/api/logs?order=asc&since="+resets[1][1], "")
 		return strings.Contains(logs.Body, fmt.Sprintf(`"message":"call %d"`, n-5))
 	})
 	home.Kill()
 	gone := regexp.MustCompile(`"station_id":"` + home.ID + `"[^{]*"is_active":false`)
-	stationtest.Until(t, "the stream reports the dead station", func() bool { return gone.MatchString(l.all()) })
+	testenv.Until(t, "the stream reports the dead station", func() bool { return gone.MatchString(l.all()) })
 }
 
 // changeStream reads the change stream, and resumes after the last event when it reconnects.
@@ -106,7 +107,7 @@ type changeStream struct {
 // waitFor waits until an event contains the given text.
 func (l *changeStream) waitFor(t *testing.T, text string) {
 	t.Helper()
-	stationtest.Until(t, l.path+" reports "+text, func() bool { return strings.Contains(l.all(), text) })
+	testenv.Until(t, l.path+" reports "+text, func() bool { return strings.Contains(l.all(), text) })
 }
 
 func (l *changeStream) all() string {

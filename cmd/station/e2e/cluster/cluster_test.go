@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // clusterPage tracks the commands in the cluster guides that the test has not run yet.
@@ -45,7 +46,7 @@ func (p *clusterPage) markRun(line string) {
 // retry retries a command against a station until the command succeeds, because the cluster may need time to settle.
 func (p *clusterPage) retry(s *stationtest.Station, line string) (out string) {
 	p.t.Helper()
-	stationtest.Until(p.t, line, func() (ok bool) {
+	testenv.Until(p.t, line, func() (ok bool) {
 		text, err := stationtest.RunCommands(p.t, s, s.Cmd.Dir, line)
 		out = text
 		if err != nil {
@@ -60,7 +61,7 @@ func (p *clusterPage) retry(s *stationtest.Station, line string) (out string) {
 func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 	p.t.Helper()
 	var got []string
-	stationtest.Until(p.t, fmt.Sprintf("the members are %q", want), func() bool {
+	testenv.Until(p.t, fmt.Sprintf("the members are %q", want), func() bool {
 		got = nil
 		for _, row := range strings.Split(strings.TrimSpace(p.run(s, "station cluster members")), "\n")[1:] {
 			if c := strings.Fields(row); len(c) > 4 {
@@ -74,7 +75,7 @@ func (p *clusterPage) awaitMembers(s *stationtest.Station, want ...string) {
 // awaitOneVoter waits until one of two stations is the only voter and the leader, and returns its ID.
 func (p *clusterPage) awaitOneVoter(s *stationtest.Station) (id string) {
 	p.t.Helper()
-	stationtest.Until(p.t, "one of two stations votes", func() bool {
+	testenv.Until(p.t, "one of two stations votes", func() bool {
 		voters, rows := 0, strings.Split(strings.TrimSpace(p.run(s, "station cluster members")), "\n")[1:]
 		for _, row := range rows {
 			if c := strings.Fields(row); len(c) > 4 && c[4] == "yes" {
@@ -137,7 +138,7 @@ func awaitReady(t *testing.T, s *stationtest.Station) {
 			t.Logf("last response from /health/ready: %d %s", last.Status, last.Body)
 		}
 	}()
-	stationtest.Until(t, "the station is ready", func() bool {
+	testenv.Until(t, "the station is ready", func() bool {
 		last = stationtest.Get(t.Context(), c, s.URL+"/health/ready")
 		return last.Status == http.StatusOK
 	})

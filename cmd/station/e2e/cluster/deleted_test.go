@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterRestoreOfADeletedObject deletes an object and restores it while a station with a full replica is down. When that station
@@ -42,7 +43,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, re
 		t.Helper()
 		for _, name := range names {
 			var a stationtest.Result
-			stationtest.Until(t, "a call completes", func() bool {
+			testenv.Until(t, "a call completes", func() bool {
 				a = c.Request(http.MethodPost, restorer, "/objects/"+object+"?call="+name, "")
 				return !a.Retryable()
 			})
@@ -68,7 +69,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, re
 		t.Fatal(err)
 	}
 	at := c.Running()[0]
-	stationtest.Until(t, object+" is deleted", func() bool {
+	testenv.Until(t, object+" is deleted", func() bool {
 		a := c.Request(http.MethodDelete, at, "/api/objects/"+object+"", "")
 		return a.Status == http.StatusOK || a.Status == http.StatusNotFound
 	})

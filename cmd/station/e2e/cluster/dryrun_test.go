@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // dryRunEverywhere sends dry runs to every station for two objects: a counter, and an object on a different home that calls the counter.
@@ -54,7 +55,7 @@ func dryRunEverywhere(t *testing.T, c *stationtest.Cluster) {
 
 	c.AwaitEqual(t, counter)
 	c.Members[2].Kill()
-	stationtest.Until(t, "a dry run succeeds on another station", func() bool { return dryRun(c, c.Members[0], counter).Count == next })
+	testenv.Until(t, "a dry run succeeds on another station", func() bool { return dryRun(c, c.Members[0], counter).Count == next })
 	c.AwaitAllVoting(t)
 	c.AwaitEqual(t, counter)
 	if after := c.Digest(c.Members[0], counter); after != before {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestEditorFailover uploads a picture through another station, and checks that its thumbnail outlives the object's home.
@@ -30,7 +31,7 @@ function POST() return {} end`)
 		if body != "" {
 			header["Content-Type"] = media
 		}
-		stationtest.Until(t, method+" "+path, func() bool {
+		testenv.Until(t, method+" "+path, func() bool {
 			r = stationtest.Send(t, c.Client, method, other.URL+"/objects/site"+path, body, header)
 			return r.Status == want
 		})

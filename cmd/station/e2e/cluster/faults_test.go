@@ -193,7 +193,7 @@ func (y *tally) checkSources() {
 	y.t.Helper()
 	var text string
 	var version uint64
-	stationtest.Until(y.t, "all stations have the same source for "+y.saves, func() bool {
+	testenv.Until(y.t, "all stations have the same source for "+y.saves, func() bool {
 		text, version = y.cluster.Source(y.cluster.Members[0], y.saves)
 		return version > 0 && !slices.ContainsFunc(y.cluster.Members, func(m *stationtest.Member) bool {
 			t, v := y.cluster.Source(m, y.saves)

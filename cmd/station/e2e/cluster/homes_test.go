@@ -109,7 +109,7 @@ func restartEach(t *testing.T, c *stationtest.Cluster) {
 			t.Fatal(err)
 		}
 		c.Start(t, m)
-		stationtest.Until(t, m.ID+" is ready", func() bool {
+		testenv.Until(t, m.ID+" is ready", func() bool {
 			return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK
 		})
 		runStation(c, t, other, "cluster drain --undo "+m.ID)
@@ -126,7 +126,7 @@ func restartEach(t *testing.T, c *stationtest.Cluster) {
 // runStation retries a station command until it succeeds, and returns its output.
 func runStation(c *stationtest.Cluster, t *testing.T, s *stationtest.Station, command string) (out string) {
 	t.Helper()
-	stationtest.Until(t, "station "+command, func() bool {
+	testenv.Until(t, "station "+command, func() bool {
 		text, err := stationtest.RunCommands(t, s, s.Cmd.Dir, "station "+command)
 		out = text
 		if err != nil {
@@ -152,11 +152,11 @@ func joinWithLargeObject(t *testing.T, c *stationtest.Cluster) {
 	w := callCounter(c, 4, object, c.Members...)
 	began := time.Now()
 	m := c.Add(t)
-	stationtest.Until(t, "the new station is ready", func() bool {
+	testenv.Until(t, "the new station is ready", func() bool {
 		return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK
 	})
 	t.Logf("joining with %d keys and %d log entries took %v", clusterKeys, clusterEntries, time.Since(began).Round(time.Millisecond))
-	stationtest.Until(t, "the new station logs that it has caught up", func() bool {
+	testenv.Until(t, "the new station logs that it has caught up", func() bool {
 		return strings.Contains(m.Logs.String(), "the station has caught up with its peers")
 	})
 	k.stop(t)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // saas is a cluster in which a site, its tenants and their rooms have three different homes.
@@ -45,7 +46,7 @@ function setup() state.set("plan", "pro") end`,
 func (c saas) want(method, path, body, text string) {
 	c.T.Helper()
 	var r stationtest.Result
-	stationtest.Until(c.T, method+" "+path, func() bool {
+	testenv.Until(c.T, method+" "+path, func() bool {
 		r = c.Request(method, c.Members[0], path, body)
 		return !r.Retryable() && r.Status != http.StatusTooManyRequests
 	})
@@ -56,7 +57,7 @@ func (c saas) want(method, path, body, text string) {
 
 func (c saas) await(path, text string) {
 	c.T.Helper()
-	stationtest.Until(c.T, path+" has "+text, func() bool { return strings.Contains(c.Request("GET", c.Members[0], path, "").Body, text) })
+	testenv.Until(c.T, path+" has "+text, func() bool { return strings.Contains(c.Request("GET", c.Members[0], path, "").Body, text) })
 }
 
 func (c saas) run(line string) {

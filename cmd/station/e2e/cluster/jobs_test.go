@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterJobsAreManaged checks that any station can list jobs and run them on the object's home, and that a restored object's jobs
@@ -26,7 +27,7 @@ function work() state.incr("ran") end`)
 			return strings.Contains(c.Request(http.MethodGet, other, "/api/jobs", "").Body, `"object_id":"`+object+`","state":"`+state+`"`)
 		}
 	}
-	stationtest.Until(t, "the other station lists the job", listed("worker", "waiting"))
+	testenv.Until(t, "the other station lists the job", listed("worker", "waiting"))
 	a := c.Request(http.MethodPost, other, "/api/objects/worker/jobs", `{"action":"run","name":"work"}`)
 	if !strings.Contains(a.Body, "The job finished") {
 		t.Errorf("%d %s", a.Status, a.Body)
@@ -46,9 +47,9 @@ function work() state.incr("ran") end`)
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
 		t.Errorf("a paused copy ran a job: %s", a.Body)
 	}
-	stationtest.Until(t, "the restored job is listed as stopped", listed("copy", "stopped"))
+	testenv.Until(t, "the restored job is listed as stopped", listed("copy", "stopped"))
 	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"resume"}`); a.Status != http.StatusOK {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	stationtest.Until(t, "the restored job is scheduled", listed("copy", "waiting"))
+	testenv.Until(t, "the restored job is scheduled", listed("copy", "waiting"))
 }

@@ -22,11 +22,11 @@ func TestClusterLargeObject(t *testing.T) {
 		r := c.Request(http.MethodGet, m, fmt.Sprint("/objects/large?n=", rows-1), "")
 		return r.Status == http.StatusOK && strings.Contains(r.Body, `"paid":false`)
 	}
-	stationtest.Until(t, "the object runs", func() bool { return lastRow(c.Members[0]) })
-	took := stationtest.Until(t, "the replica is complete", func() bool {
+	testenv.Until(t, "the object runs", func() bool { return lastRow(c.Members[0]) })
+	took := testenv.Until(t, "the replica is complete", func() bool {
 		return c.Digest(c.Members[1], "large") == c.Digest(c.Members[0], "large")
 	})
 	t.Logf("the replica of %d rows was complete after %v", rows, took)
 	c.Move(t, "large", c.Members[1])
-	stationtest.Until(t, "the object runs on its new home", func() bool { return lastRow(c.Members[1]) })
+	testenv.Until(t, "the object runs on its new home", func() bool { return lastRow(c.Members[1]) })
 }

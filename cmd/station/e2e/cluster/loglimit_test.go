@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterLogLimit checks that replicas trim their logs, and that a replica catches up even after the home has trimmed entries
@@ -35,7 +36,7 @@ func TestClusterLogLimit(t *testing.T) {
 	}
 	awaitTrimmed := func() {
 		for _, m := range c.Running() {
-			stationtest.Until(t, m.ID+" has only the newest entries", func() bool {
+			testenv.Until(t, m.ID+" has only the newest entries", func() bool {
 				replica, err := readContents(c, m, "noisy") // fails if an entry occurs twice
 				if err != nil || len(replica.calls) > 65 {
 					return false

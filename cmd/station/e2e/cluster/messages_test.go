@@ -37,7 +37,7 @@ func TestTransfersOutliveFailover(t *testing.T) {
 
 	// Each account now writes on its new home. Whatever the victim did not replicate is then a conflict, instead of arriving late.
 	for _, name := range bank.Accounts {
-		stationtest.Until(t, name+" makes a transfer", func() bool {
+		testenv.Until(t, name+" makes a transfer", func() bool {
 			return bank.Request(http.MethodPost, "/objects/"+name, `{"to":"account0","amount":1,"times":1}`).Status == http.StatusNoContent
 		})
 	}
@@ -59,10 +59,10 @@ function measure(text) state.incr("bytes", #text + 2) end
 function GET() return { count = state.get("bytes", 0) } end`)
 		c.Move(t, name, c.Members[i])
 	}
-	stationtest.Until(t, "the sender accepts a call", func() bool {
+	testenv.Until(t, "the sender accepts a call", func() bool {
 		return !c.Request(http.MethodPost, c.Members[0], "/objects/sender", "").Retryable()
 	})
-	stationtest.Until(t, "the queue is empty", func() bool {
+	testenv.Until(t, "the queue is empty", func() bool {
 		return strings.Contains(c.Request(http.MethodGet, c.Members[0], "/api/objects/sender/jobs", "").Body, `"jobs":[]`)
 	})
 	if r := c.Request(http.MethodGet, c.Members[0], "/objects/receiver", ""); r.Count != 3<<20 {
@@ -89,7 +89,7 @@ function said(_, call) return call.station end`
 		"/objects/stock/items/7": `{"at":"station2","id":"7"}`,
 		"/objects/shop/order":    `{"at":"station2","id":"8","sender":"shop"}`,
 	} {
-		stationtest.Until(t, path+" returns "+want, func() bool {
+		testenv.Until(t, path+" returns "+want, func() bool {
 			r := c.Request(http.MethodPost, front, path, "")
 			return r.Status == http.StatusConflict && r.Body == want
 		})

@@ -25,7 +25,7 @@ func TestMigrationInAPartition(t *testing.T) {
 	rows := testenv.Size(2000, 100_000)
 	await := func(m *stationtest.Member, method, path, body, want string) (a stationtest.Result) {
 		t.Helper()
-		stationtest.Until(t, fmt.Sprintf("%s %s on %s returns %s", method, path, m.ID, want), func() bool {
+		testenv.Until(t, fmt.Sprintf("%s %s on %s returns %s", method, path, m.ID, want), func() bool {
 			a = c.Request(method, m, path, body)
 			return a.Status/100 == 2 && strings.Contains(a.Body, want)
 		})
@@ -33,7 +33,7 @@ func TestMigrationInAPartition(t *testing.T) {
 	}
 	awaitEqual := func() { // unlike AwaitEqual, this has no time limit, because a replica may have to copy the whole object
 		t.Helper()
-		stationtest.Until(t, "all replicas are equal", func() bool {
+		testenv.Until(t, "all replicas are equal", func() bool {
 			want := c.Digest(other, "rows")
 			return c.Digest(isolated, "rows") == want && c.Digest(c.Members[0], "rows") == want
 		})

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestPausedHome checks that a home does not run the requests that arrived while it was paused and its object was taken over.
@@ -23,12 +24,12 @@ func TestPausedHome(t *testing.T) {
 	order := func(m *stationtest.Member) stationtest.Result {
 		return c.Request(http.MethodPost, m, "/objects/"+object, "")
 	}
-	stationtest.Until(t, "the home takes an order", func() bool { return order(home).Status == http.StatusOK })
+	testenv.Until(t, "the home takes an order", func() bool { return order(home).Status == http.StatusOK })
 	c.AwaitEqual(t, object)
 
 	thaw := home.Freeze(t, false) // the transport keeps accepting requests
 	var taken stationtest.Result
-	stationtest.Until(t, "another station takes an order", func() bool {
+	testenv.Until(t, "another station takes an order", func() bool {
 		taken = order(other)
 		return taken.Status == http.StatusOK
 	})

@@ -54,7 +54,7 @@ func TestClusterProjectRandomFaults(t *testing.T) {
 	defer end()
 	for range clusterFaultCount {
 		want := p.succeeded.Load() + 4
-		stationtest.Until(t, "operations succeed", func() bool { return p.succeeded.Load() >= want })
+		testenv.Until(t, "operations succeed", func() bool { return p.succeeded.Load() >= want })
 		injectFault(t, c, r)
 	}
 	end()
@@ -175,12 +175,12 @@ func (p *project) deployEverywhere() {
 	p.newest++
 	var last stationtest.Result
 	defer func() { p.t.Logf("last response: %d %.500s", last.Status, last.Body) }()
-	stationtest.Until(p.t, "a release is deployed", func() bool {
+	testenv.Until(p.t, "a release is deployed", func() bool {
 		last = p.deploy(p.release())
 		return last.Status == http.StatusOK
 	})
 	for _, m := range p.cluster.Members {
-		stationtest.Until(p.t, m.ID+" serves the last release", func() bool {
+		testenv.Until(p.t, m.ID+" serves the last release", func() bool {
 			source, _ := p.cluster.Source(m, "shop")
 			last = p.cluster.Request(http.MethodPost, m, "/objects/shop", "")
 			return source == p.release().Files["shop.lua"] && last.Count == p.newest

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestQueriesAfterFailover checks that a station that ran queries as the home and then became a replica returns current data when it
@@ -27,7 +28,7 @@ end`)
 	wantCount := func(m *stationtest.Member, want int) {
 		t.Helper()
 		var r stationtest.Result
-		stationtest.Until(t, "the object responds", func() bool {
+		testenv.Until(t, "the object responds", func() bool {
 			r = c.Request(http.MethodGet, m, "/objects/club", "")
 			return r.Status == http.StatusOK
 		})
@@ -37,7 +38,7 @@ end`)
 	}
 	write := func(method string, m *stationtest.Member) {
 		t.Helper()
-		stationtest.Until(t, "the idempotent write succeeds", func() bool {
+		testenv.Until(t, "the idempotent write succeeds", func() bool {
 			return c.Request(method, m, "/objects/club", "").Status/100 == 2
 		})
 	}
@@ -51,7 +52,7 @@ end`)
 	c.AwaitEqual(t, "club")
 	second.Kill()
 	wantCount(first, 890)
-	stationtest.Until(t, "the key still has its expiration time", func() bool {
+	testenv.Until(t, "the key still has its expiration time", func() bool {
 		return strings.Contains(c.Request(http.MethodGet, first, "/api/objects/club/state?key=k111", "").Body, "expires")
 	})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // ledger records each call in three places: a key, the log and a counter.
@@ -81,7 +82,7 @@ func (k *callers) callOnce(turn int) {
 		if !a.Retryable() || time.Since(began) > stationtest.Patience {
 			break
 		}
-		stationtest.Backoff(began)
+		testenv.Backoff(began)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -100,7 +101,7 @@ func (k *callers) callOnce(turn int) {
 func (k *callers) waitForCalls(t *testing.T, calls int) time.Duration {
 	t.Helper()
 	before := k.succeeded()
-	return stationtest.Until(t, fmt.Sprintf("%d more calls succeed", calls), func() bool { return k.succeeded() >= before+calls })
+	return testenv.Until(t, fmt.Sprintf("%d more calls succeed", calls), func() bool { return k.succeeded() >= before+calls })
 }
 
 func (k *callers) succeeded() int {
@@ -218,7 +219,7 @@ func (k *callers) awaitLogged(t *testing.T) {
 			t.Logf("%d calls are missing: %v", missing, err)
 		}
 	}()
-	stationtest.Until(t, "the log has all calls", func() bool {
+	testenv.Until(t, "the log has all calls", func() bool {
 		var has *contents
 		has, err = readContents(k.members, k.members.Members[0], k.object)
 		if err == nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // copyFolder copies a member's folder, as a backup or a cloned machine would. The station must be stopped.
@@ -68,7 +69,7 @@ func restoreOldVoter(t *testing.T, c *stationtest.Cluster) {
 	forgets.Dir = older
 	c.Start(t, away)
 	c.Start(t, forgets)
-	stationtest.Until(t, "the station detects its outdated Raft log", func() bool {
+	testenv.Until(t, "the station detects its outdated Raft log", func() bool {
 		return strings.Contains(forgets.Logs.String(), "has lost part of its Raft log")
 	})
 	c.Start(t, knows)
@@ -94,13 +95,13 @@ func restoreOldHome(t *testing.T, c *stationtest.Cluster) {
 	}
 	home.Dir = older
 	c.Start(t, home)
-	stationtest.Until(t, "the home serves calls alone", func() bool { return post(c, 0, object).Count == before })
+	testenv.Until(t, "the home serves calls alone", func() bool { return post(c, 0, object).Count == before })
 	post(c, 0, object)
 	for _, m := range c.Members[1:] {
 		c.Start(t, m)
 	}
 	c.AwaitAllVoting(t)
-	stationtest.Until(t, "the lost changes become a conflict", func() bool {
+	testenv.Until(t, "the lost changes become a conflict", func() bool {
 		out := runStation(c, t, &stationtest.Station{Process: home.Process, T: t}, "cluster conflicts ls -o tsv")
 		return strings.Contains(out, "\t"+object+"\t")
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // ticking logs each run of its schedule.
@@ -80,14 +81,14 @@ func TestScheduleSurvivesTakeover(t *testing.T) {
 					return len(all) >= before+more && (all[len(all)-1].Station == home.ID) == (by == home)
 				}
 			}
-			stationtest.Until(t, "its home runs the schedule", runs(other, home, 3))
+			testenv.Until(t, "its home runs the schedule", runs(other, home, 3))
 			last := ticks(c, t, other, object)
 			fault.run(home)
 			began := time.Now()
-			stationtest.Until(t, "another station runs it", runs(other, other, 1))
+			testenv.Until(t, "another station runs it", runs(other, other, 1))
 			stationtest.Within(t, "resuming the schedule on another station", time.Since(began), 15*time.Second)
 			fault.end(home)
-			stationtest.Until(t, "the schedule runs five more times", runs(other, other, 5))
+			testenv.Until(t, "the schedule runs five more times", runs(other, other, 5))
 			c.AwaitAllVoting(t)
 			c.AwaitEqual(t, object)
 			all := ticks(c, t, home, object)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSecretsDiffer checks that every station names the secrets that are not the same on all stations.
@@ -18,7 +19,7 @@ func TestSecretsDiffer(t *testing.T) {
 	c.Add(t)
 	const want = `"The secret API_KEY is set on station1, but not on station2. The secret PASS_KEY differs between station1 and station2."`
 	for _, m := range c.Members {
-		stationtest.Until(t, m.ID+" reports the secrets", func() bool {
+		testenv.Until(t, m.ID+" reports the secrets", func() bool {
 			return strings.Contains(c.Request(http.MethodGet, m, "/health/summary", "").Body, want)
 		})
 	}

@@ -106,7 +106,7 @@ func saveEverywhere(t *testing.T, c *stationtest.Cluster) {
 			c.SaveSource(t, m, "user", user)
 		}
 		want := strings.Fields(text)[4]
-		stationtest.Until(t, "all stations return "+want, func() bool {
+		testenv.Until(t, "all stations return "+want, func() bool {
 			return !slices.ContainsFunc(c.Members, func(m *stationtest.Member) bool {
 				return !strings.Contains(want, c.Request(http.MethodGet, m, "/objects/user", "").Body)
 			})

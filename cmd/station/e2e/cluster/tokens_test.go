@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestTokensInCluster checks that a token and its console login work immediately on every station, and that revoking the token invalidates
@@ -52,7 +53,7 @@ func TestTokensInCluster(t *testing.T) {
 	open := func(m *stationtest.Member, method, path, body string, header http.Header, want int) *http.Response {
 		t.Helper()
 		var response *http.Response
-		stationtest.Until(t, "the cluster responds in time", func() bool {
+		testenv.Until(t, "the cluster responds in time", func() bool {
 			r, err := http.NewRequestWithContext(t.Context(), method, m.URL+path, strings.NewReader(body))
 			if err != nil {
 				t.Fatal(err)
@@ -81,7 +82,7 @@ func TestTokensInCluster(t *testing.T) {
 		return status == http.StatusOK || status == http.StatusNotFound
 	}
 	var result stationtest.Result
-	stationtest.Until(t, "the token is created", func() bool {
+	testenv.Until(t, "the token is created", func() bool {
 		result = c.Request(http.MethodPost, c.Members[1], "/api/tokens", `{"name": "ann", "can": ["call", "write"], "only": "news"}`)
 		if result.Status == http.StatusConflict { // an attempt that timed out has created it
 			revoke()
@@ -106,7 +107,7 @@ func TestTokensInCluster(t *testing.T) {
 			open(m, http.MethodGet, "/api/changes?logs=true", "", session, http.StatusOK))
 	}
 
-	stationtest.Until(t, "the token is revoked", revoke)
+	testenv.Until(t, "the token is revoked", revoke)
 	revoked := time.Now()
 	for _, stream := range streams {
 		timer := time.AfterFunc(stationtest.Patience, func() { _ = stream.Body.Close() }) // interrupts the read
@@ -143,7 +144,7 @@ func TestFounderKilledAtFirstStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(first.Kill)
-	stationtest.Until(t, "the station has started Raft", func() bool {
+	testenv.Until(t, "the station has started Raft", func() bool {
 		identity, err := os.ReadFile(filepath.Join(data, "cluster", "station.json"))
 		return err == nil && !strings.Contains(string(identity), `"next"`)
 	})
@@ -152,7 +153,7 @@ func TestFounderKilledAtFirstStart(t *testing.T) {
 	c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Members: []*stationtest.Member{founder}}
 	c.Start(t, founder)
 	var listed stationtest.Result
-	stationtest.Until(t, "the tokens are listed", func() bool {
+	testenv.Until(t, "the tokens are listed", func() bool {
 		listed = c.Request(http.MethodGet, founder, "/api/tokens", "")
 		return !listed.Retryable()
 	})

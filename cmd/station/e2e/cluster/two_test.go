@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterOfTwo kills each station of a two-station cluster in turn. Only one of the two stations is a voter.
@@ -53,10 +54,10 @@ func TestClusterOfTwo(t *testing.T) {
 	c.SaveSource(t, other, objects[other], "function GET() return 'recovered' end")
 	c.SaveSource(t, other, "new", stationtest.CounterScript)
 	// The home restarts after a recovery, so the first calls may fail.
-	stationtest.Until(t, "a new object responds", func() bool { return c.Request(http.MethodPost, other, "/objects/new", "").Count == 1 })
+	testenv.Until(t, "a new object responds", func() bool { return c.Request(http.MethodPost, other, "/objects/new", "").Count == 1 })
 
 	c.AwaitAllVoting(t) // the old voter is back
-	stationtest.Until(t, "the old voter's objects respond", func() bool {
+	testenv.Until(t, "the old voter's objects respond", func() bool {
 		return c.Request(http.MethodPost, other, "/objects/"+objects[voter], "").Count == before+1
 	})
 	c.AwaitSource(t, objects[other], "function GET() return 'recovered' end", 2)

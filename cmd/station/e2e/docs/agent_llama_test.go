@@ -34,7 +34,7 @@ func startLlama(t *testing.T) (address string, responses *stationtest.LockedBuff
 	_, port, _ := net.SplitHostPort(llama.Host)
 	stationtest.RunProxy(t, exec.Command(program, "-m", model, "--port", port, "-t", "1", "-c", "8192", "-n", "1000",
 		"--chat-template", "chatml", "--jinja"))
-	stationtest.Until(t, "the model has loaded", func() bool {
+	testenv.Until(t, "the model has loaded", func() bool {
 		return stationtest.Get(t.Context(), stationtest.NewClient(t), llama.String()+"/health").Status == http.StatusOK
 	})
 	responses = &stationtest.LockedBuffer{}
@@ -62,7 +62,7 @@ func TestAgentWithLlama(t *testing.T) {
 		var got struct {
 			State map[string]struct{ Content string }
 		}
-		stationtest.Until(t, "the answer is stored", func() bool {
+		testenv.Until(t, "the answer is stored", func() bool {
 			s.GetJSON("/api/objects/conversation:a/state?prefix="+answer, &got)
 			return len(got.State) > 0
 		})

@@ -125,7 +125,7 @@ func throughCaddy(t *testing.T, sites string) *http.Client {
 	cmd.Dir, cmd.Env = work, append(os.Environ(), "HOME="+work, "XDG_DATA_HOME="+work, "XDG_CONFIG_HOME="+work)
 	stationtest.RunProxy(t, cmd)
 	roots := x509.NewCertPool()
-	stationtest.Until(t, "Caddy has created its root certificate", func() bool {
+	testenv.Until(t, "Caddy has created its root certificate", func() bool {
 		root, err := os.ReadFile(filepath.Join(work, "caddy", "pki", "authorities", "local", "root.crt"))
 		return err == nil && roots.AppendCertsFromPEM(root)
 	})
@@ -136,7 +136,7 @@ func throughCaddy(t *testing.T, sites string) *http.Client {
 			return dialer.DialContext(ctx, "tcp", address)
 		},
 	}}
-	stationtest.Until(t, "Caddy responds", func() bool {
+	testenv.Until(t, "Caddy responds", func() bool {
 		return stationtest.Get(t.Context(), c, "https://shop.example.com/").Status != 0
 	})
 	return c

@@ -147,7 +147,7 @@ func launchTourServer(t *testing.T) *stationtest.Station {
 
 func waitForScript(t *testing.T, s *stationtest.Station, id string) {
 	t.Helper()
-	stationtest.Until(t, "the script is live", func() bool {
+	testenv.Until(t, "the script is live", func() bool {
 		return stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/"+id+"/source").Status == http.StatusOK
 	})
 }

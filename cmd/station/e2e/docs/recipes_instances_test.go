@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // checkCheckout lets twenty buyers pay for twenty concerts through a slow payment API, which answers only once all charges have arrived.
@@ -45,7 +46,7 @@ func checkCheckout(t *testing.T, s *stationtest.Station) {
 		}
 	}
 	for i := range buyers {
-		stationtest.Until(t, "the purchase is paid", func() bool {
+		testenv.Until(t, "the purchase is paid", func() bool {
 			return strings.Contains(stationtest.Send(t, c, "GET", purchase(i), "", nil).Body, `"status":"paid"`)
 		})
 		if r := stationtest.Send(t, c, "GET", fmt.Sprint(s.URL, "/objects/concert:", i), "", nil); !strings.Contains(r.Body, `"left":3`) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // saveRecipe saves a recipe's script after replacing the first occurrence of old.
@@ -50,7 +51,7 @@ func checkEmails(t *testing.T, s *stationtest.Station, server *stationtest.MailS
 		"Subject: " + website.URL + " is up\r\nFrom: \"Shop\" <shop@example.com>\r\nTo: <you@example.com>",
 		"To: <ada@example.com>\r\nReply-To: <you@example.com>",
 	} {
-		stationtest.Until(t, "an email contains "+want, func() bool {
+		testenv.Until(t, "an email contains "+want, func() bool {
 			all, err := filepath.Glob(filepath.Join(server.Folder, "*.eml"))
 			if err != nil {
 				t.Fatal(err)
@@ -61,7 +62,7 @@ func checkEmails(t *testing.T, s *stationtest.Station, server *stationtest.MailS
 			})
 		})
 	}
-	stationtest.Until(t, "the reminder is scheduled", func() bool {
+	testenv.Until(t, "the reminder is scheduled", func() bool {
 		return strings.Contains(stationtest.Shell(t, ".", s.URL, "station jobs ls booking"), "notify "+at)
 	})
 }
@@ -81,7 +82,7 @@ func checkOrders(t *testing.T, s *stationtest.Station) {
 	defer warehouse.Close()
 	saveRecipe(t, s, "orders", "https://warehouse.example.com", warehouse.URL)
 	stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.PublicURL+"/objects/orders", "item=tea", nil)
-	stationtest.Until(t, "the order is accepted", func() bool {
+	testenv.Until(t, "the order is accepted", func() bool {
 		r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", s.URL+"/objects/orders", "", nil)
 		return strings.Contains(r.Body, `"status":"accepted"`)
 	})
@@ -99,7 +100,7 @@ func checkNews(t *testing.T, s *stationtest.Station) {
 	feed, unchanged := stationtest.StartFeed(t)
 	saveRecipe(t, s, "news", "every = 1800", "every = 1")
 	stationtest.Send(t, stationtest.LoopbackClient(), "POST", stationtest.SiteURL("news", s.URL), "url="+feed, nil)
-	stationtest.Until(t, "the feed is fetched again", unchanged.Load)
+	testenv.Until(t, "the feed is fetched again", unchanged.Load)
 	const entry = `<a href="https://example.com/1">Grüner Tee &#8211; jetzt</a></h2>
     <p>example.com, <time>5 Jan 2026, 10:00</time>`
 	r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.SiteURL("news", s.PublicURL), "", nil)

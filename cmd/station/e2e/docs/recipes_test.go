@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRecipes exercises the objects in docs/recipes over HTTP. TestDocs runs the documented commands, and TestRecipesInBrowser
@@ -55,7 +56,7 @@ func checkScriptTests(t *testing.T, s *stationtest.Station) {
 			continue
 		}
 		var r stationtest.Response
-		stationtest.Until(t, "the tests finish within the time limit", func() bool { // some hash many passwords
+		testenv.Until(t, "the tests finish within the time limit", func() bool { // some hash many passwords
 			r = stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil)
 			return !strings.Contains(r.Body, `"time_limit"`)
 		})

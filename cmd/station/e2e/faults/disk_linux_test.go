@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestFullDisk increments a counter until a 4 MiB file system is full. The station must respond with a 503 that names the cause, keep
@@ -47,7 +48,7 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("got stored count %d, want %d", got, count)
 	}
 	ready := func() stationtest.Result { return stationtest.Get(t.Context(), c, s.URL+"/health/ready") }
-	stationtest.Until(t, "the station reports why it is not ready", func() bool {
+	testenv.Until(t, "the station reports why it is not ready", func() bool {
 		// The station frees its journal and recovers, so keep the disk full.
 		leaveFree(t, dir, 0)
 		stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath)
@@ -73,10 +74,10 @@ func TestFullDisk(t *testing.T) {
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "increments succeed again", func() bool {
+	testenv.Until(t, "increments succeed again", func() bool {
 		return stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath).Status == http.StatusOK
 	})
-	stationtest.Until(t, "the station is ready again", func() bool { return ready().Status == http.StatusOK })
+	testenv.Until(t, "the station is ready again", func() bool { return ready().Status == http.StatusOK })
 	got := s.StoredCount()
 	s.Shutdown()
 	if got < count+1 {
@@ -110,7 +111,7 @@ func TestDeleteOnFullDisk(t *testing.T) {
 	s = stationtest.LaunchIn(t, dir)
 	run("! station state set b k 1",
 		"station state rm a k", "station history a k --erase --yes", "station files rm a a.lua", "station rm a --yes")
-	stationtest.Until(t, "writes succeed again", func() bool {
+	testenv.Until(t, "writes succeed again", func() bool {
 		_, err := stationtest.RunCommands(t, s, work, "station state set b k 1")
 		return err == nil
 	})

@@ -81,7 +81,7 @@ func killed(b *faultyStation) time.Time {
 	pid := b.victim()
 	at := time.Now()
 	b.signal(pid, syscall.SIGKILL)
-	stationtest.Until(b.t, "the plugin is gone", func() bool { return gone(pid) })
+	testenv.Until(b.t, "the plugin is gone", func() bool { return gone(pid) })
 	if b.kind == "transport" { // a client that connects during the outage waits, and is then served
 		a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+stationtest.HelloPath)
 		if a.Status != http.StatusOK {
@@ -94,10 +94,10 @@ func killed(b *faultyStation) time.Time {
 func stopped(b *faultyStation) time.Time {
 	pid := b.victim()
 	b.signal(pid, syscall.SIGSTOP)
-	took := stationtest.Until(b.t, "the frozen plugin is killed", func() bool { return gone(pid) })
+	took := testenv.Until(b.t, "the frozen plugin is killed", func() bool { return gone(pid) })
 	at := time.Now()
 	stationtest.Within(b.t, "from freeze to kill", took, 7*time.Second)
-	stationtest.Until(b.t, "the station reports the reason", func() bool {
+	testenv.Until(b.t, "the station reports the reason", func() bool {
 		return strings.Contains(b.plugins()[b.kind].LastProblem, "no response within 5s")
 	})
 	return at
@@ -107,9 +107,9 @@ func stopped(b *faultyStation) time.Time {
 func crashed(b *faultyStation) time.Time {
 	pid := b.victim()
 	b.set(faultCrash)
-	stationtest.Until(b.t, "the plugin is gone", func() bool { return gone(pid) })
+	testenv.Until(b.t, "the plugin is gone", func() bool { return gone(pid) })
 	at := time.Now()
-	stationtest.Until(b.t, "the log has the panic and its stack", func() bool {
+	testenv.Until(b.t, "the log has the panic and its stack", func() bool {
 		text := b.Logs.String()
 		return strings.Contains(text, "panic: on purpose") && strings.Contains(text, "faulty_test.go")
 	})
@@ -120,7 +120,7 @@ func crashed(b *faultyStation) time.Time {
 func survived(b *faultyStation, fault string) time.Time {
 	pid := b.victim()
 	b.set(fault)
-	stationtest.Until(b.t, "a call triggers the fault", func() bool { return exists(b.faults.triggered()) })
+	testenv.Until(b.t, "a call triggers the fault", func() bool { return exists(b.faults.triggered()) })
 	at := time.Now()
 	b.awaitRecovery(at)
 	if now := b.victim(); now != pid {
@@ -144,7 +144,7 @@ func killedUntil(b *faultyStation, message string) time.Time {
 	before := strings.Count(b.Logs.String(), message)
 	at := time.Now()
 	b.signal(b.victim(), syscall.SIGKILL)
-	stationtest.Until(b.t, "the log contains "+message, func() bool { return strings.Count(b.Logs.String(), message) > before })
+	testenv.Until(b.t, "the log contains "+message, func() bool { return strings.Count(b.Logs.String(), message) > before })
 	return at
 }
 
@@ -170,9 +170,9 @@ func changed(b *faultyStation) time.Time {
 func hung(b *faultyStation) time.Time {
 	pid, refused := b.victim(), b.refusals()
 	b.set(faultHang)
-	stationtest.Until(b.t, "a call hangs", func() bool { return exists(b.faults.triggered()) })
+	testenv.Until(b.t, "a call hangs", func() bool { return exists(b.faults.triggered()) })
 	if b.kind == "storage" { // every commit waits behind the one that hangs
-		stationtest.Until(b.t, "writes are rejected", func() bool { return b.refusals() > refused })
+		testenv.Until(b.t, "writes are rejected", func() bool { return b.refusals() > refused })
 	}
 	for range 10 {
 		if a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+stationtest.HelloPath); a.Status != http.StatusOK {
@@ -211,7 +211,7 @@ func TestKernelKilledDuringPluginFault(t *testing.T) {
 				func() { b.signal(b.victim(), syscall.SIGSTOP) },
 				func() {
 					b.set(faultHang)
-					stationtest.Until(t, "a call hangs", func() bool { return exists(b.faults.triggered()) })
+					testenv.Until(t, "a call hangs", func() bool { return exists(b.faults.triggered()) })
 				},
 				func() {
 					b.set(faultExit)

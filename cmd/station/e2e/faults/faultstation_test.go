@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // faultyStation is a station with one faulty plugin, and clients that increment a counter.
@@ -149,7 +150,7 @@ func (b *faultyStation) awaitNoOrphans(but map[string]int) {
 	b.t.Helper()
 	for pid := range b.seen {
 		if !slices.Contains([]int{but["storage"], but["transport"]}, pid) {
-			stationtest.Until(b.t, fmt.Sprintf("plugin %d is gone", pid), func() bool { return gone(pid) || stationtest.Exited(pid) })
+			testenv.Until(b.t, fmt.Sprintf("plugin %d is gone", pid), func() bool { return gone(pid) || stationtest.Exited(pid) })
 			delete(b.seen, pid)
 		}
 	}
@@ -158,7 +159,7 @@ func (b *faultyStation) awaitNoOrphans(but map[string]int) {
 // awaitSteady waits until the plugins have been healthy for one or two health pings.
 func (b *faultyStation) awaitSteady() {
 	b.t.Helper()
-	stationtest.Until(b.t, "the plugins have been healthy for a moment", func() bool {
+	testenv.Until(b.t, "the plugins have been healthy for a moment", func() bool {
 		list := b.plugins()
 		return list["storage"].steady() && list["transport"].steady()
 	})
@@ -227,7 +228,7 @@ func (b *faultyStation) count() (stop func()) {
 		})
 	}
 	already := b.counted()
-	stationtest.Until(b.t, "the clients' calls succeed", func() bool { return b.counted() > already+20 })
+	testenv.Until(b.t, "the clients' calls succeed", func() bool { return b.counted() > already+20 })
 	return func() {
 		stopped.Store(true)
 		all.Wait()
@@ -283,7 +284,7 @@ func (b *faultyStation) refusals() int {
 func (b *faultyStation) awaitRecovery(since time.Time) {
 	b.t.Helper()
 	c := stationtest.OneShotClient()
-	stationtest.Until(b.t, "an increment succeeds", func() bool {
+	testenv.Until(b.t, "an increment succeeds", func() bool {
 		began := time.Now()
 		a := stationtest.Get(b.t.Context(), c, b.URL+stationtest.CounterPath)
 		b.record(a, time.Since(began))

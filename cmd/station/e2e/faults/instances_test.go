@@ -86,7 +86,7 @@ function setup() state.set("open", true) end`,
 function POST() state.incr("posts") end`,
 	})
 	for round := range testenv.Size(4, 40) {
-		stationtest.Until(t, "the name is free", func() bool { return s.do("POST", "/api/objects/salon:ada/create", "{}").Status == 201 })
+		testenv.Until(t, "the name is free", func() bool { return s.do("POST", "/api/objects/salon:ada/create", "{}").Status == 201 })
 		if n := s.count("room"); n != 0 {
 			t.Fatalf("round %d: the new tenant has %d rooms", round, n)
 		}
@@ -99,7 +99,7 @@ function POST() state.incr("posts") end`,
 				}
 			})
 		}
-		stationtest.Until(t, "rooms are created", func() bool { return written.Load() > 120 })
+		testenv.Until(t, "rooms are created", func() bool { return written.Load() > 120 })
 		s.Fetch("DELETE", "/api/objects/salon:ada?release=true", nil, http.StatusOK)
 		if round%2 == 1 {
 			s.Kill()
@@ -108,7 +108,7 @@ function POST() state.incr("posts") end`,
 		}
 		clients.Wait()
 	}
-	stationtest.Until(t, "the last rooms are deleted", func() bool { return s.count("room") == 0 })
+	testenv.Until(t, "the last rooms are deleted", func() bool { return s.count("room") == 0 })
 	s.Shutdown()
 }
 
@@ -126,10 +126,10 @@ func TestInstancesMigrateAfterKill(t *testing.T) {
 	const migration = `object.migrations = { 'add' } function add() state.incr('n') end`
 	s.Fetch("PUT", "/api/objects/cart/source", strings.NewReader(`{"code": "`+script+migration+`"}`), http.StatusOK)
 	index := func() string { return s.do("GET", "/api/objects/cart/state/count?sum=.", "").Body }
-	stationtest.Until(t, "the migration has started", func() bool { return !strings.Contains(index(), `"sum":0`) })
+	testenv.Until(t, "the migration has started", func() bool { return !strings.Contains(index(), `"sum":0`) })
 	s.Kill()
 	s.launch(t)
 	want := fmt.Sprintf(`"count":%d,"sum":%[1]d`, n)
-	stationtest.Until(t, "all instances are converted", func() bool { return strings.Contains(index(), want) })
+	testenv.Until(t, "all instances are converted", func() bool { return strings.Contains(index(), want) })
 	s.Shutdown()
 }

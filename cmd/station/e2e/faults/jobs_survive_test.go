@@ -66,7 +66,7 @@ func TestJobsOutliveKills(t *testing.T) {
 	}
 	for i := range objects {
 		var a stationtest.Result
-		stationtest.Until(t, "all jobs have run", func() bool {
+		testenv.Until(t, "all jobs have run", func() bool {
 			a = stationtest.Get(t.Context(), stationtest.NewClient(t), fmt.Sprintf("%s/objects/jobs%d", s.URL, i))
 			return a.Count == each
 		})

@@ -50,7 +50,7 @@ func TestServe(t *testing.T) {
 	}
 	<-s.Done
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 
 	again := stationtest.Launch(t, goRun())
@@ -111,7 +111,7 @@ func killKernel(t *testing.T, flags []string) {
 		}
 		<-s.Done
 		for name, pid := range plugins {
-			took := stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+			took := testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 			stationtest.Within(t, name+" exiting after the kernel", took, time.Second)
 		}
 		began := time.Now()
@@ -139,7 +139,7 @@ func killStorage(t *testing.T, program string, flags []string) {
 	up, before := time.Now(), int64(0)
 	for kill := 1; kill <= storageKills; kill++ {
 		// A plugin that dies within a second of starting is restarted with backoff.
-		stationtest.Until(t, "the plugin has served under load for a while", func() bool {
+		testenv.Until(t, "the plugin has served under load for a while", func() bool {
 			return time.Since(up) > 1200*time.Millisecond && sent.Load() > before+1000
 		})
 		before = sent.Load()
@@ -151,9 +151,9 @@ func killStorage(t *testing.T, program string, flags []string) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		stationtest.Until(t, "another storage plugin runs", func() bool { p := s.Plugins()[program]; return p != 0 && p != pid })
+		testenv.Until(t, "another storage plugin runs", func() bool { p := s.Plugins()[program]; return p != 0 && p != pid })
 		// Request the log, because it is read from the storage plugin. Warm state is served from memory.
-		stationtest.Until(t, "the counter's log is readable", func() bool {
+		testenv.Until(t, "the counter's log is readable", func() bool {
 			return stationtest.Get(t.Context(), probe, s.URL+"/api"+stationtest.CounterPath+"/logs?limit=1").Status == http.StatusOK
 		})
 		stationtest.Within(t, "recovery after a kill", time.Since(began), 2*time.Second)
@@ -188,7 +188,7 @@ func TestStorageKilledInACommit(t *testing.T) {
 	s := stationtest.Start(t, t.TempDir())
 	c := stationtest.NewClient(t)
 	for range 5 {
-		stationtest.Until(t, "the station accepts writes", func() bool {
+		testenv.Until(t, "the station accepts writes", func() bool {
 			return stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath).Status == http.StatusOK
 		})
 		pid := s.Plugins()["storage-tsv"]
@@ -236,7 +236,7 @@ func stopInACall(t *testing.T) (inTime bool) {
 	plugins := s.Plugins()
 	results := make(chan stationtest.Result, 1)
 	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
+	testenv.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := syscall.Kill(-s.Cmd.Process.Pid, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +252,7 @@ func stopInACall(t *testing.T) (inTime bool) {
 		t.Errorf("the station did not shut down cleanly:\n%s", log)
 	}
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	return inTime
 }

@@ -40,7 +40,7 @@ func TestKilledWhileSaving(t *testing.T) {
 		s.Kill()
 	}
 	s.start()
-	stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
+	testenv.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
 	s.Shutdown()
 	all := s.versions()
 	t.Logf("%d saves became %d versions", n+1, len(all))
@@ -113,7 +113,7 @@ func TestKilledWhilePutting(t *testing.T) {
 			storage := s.Plugins()["storage-tsv"]
 			kill = func() { _ = syscall.Kill(storage, syscall.SIGKILL) } // cannot fail because the plugin is still running
 		}
-		stationtest.Until(t, "the file matches the live version", func() bool {
+		testenv.Until(t, "the file matches the live version", func() bool {
 			n, ok := s.fileVersion()
 			if !ok || int64(n) < last.Load() {
 				t.Fatalf("the file holds save %d (%v), but save %d was acknowledged", n, ok, last.Load())
@@ -145,7 +145,7 @@ func TestKilledWhilePutting(t *testing.T) {
 	if saveKills%2 == 0 {
 		s.start()
 	}
-	stationtest.Until(t, "storage is available again", func() bool { return s.put(int(begun.Add(1))) })
+	testenv.Until(t, "storage is available again", func() bool { return s.put(int(begun.Add(1))) })
 	acknowledged = append(acknowledged, int(begun.Load()))
 	s.Shutdown()
 	all := s.versions()
@@ -187,7 +187,7 @@ func (s *savingStation) remove() bool {
 // liveVersion waits until the script file matches the live version, and returns that version's save number, or 0 if neither exists.
 func (s *savingStation) liveVersion() (n int) {
 	s.t.Helper()
-	stationtest.Until(s.t, "the file matches the live version", func() bool {
+	testenv.Until(s.t, "the file matches the live version", func() bool {
 		a := stationtest.Get(s.t.Context(), http.DefaultClient, s.URL+"/objects/a")
 		text, err := os.ReadFile(s.path())
 		if a.Status == http.StatusNotFound {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // savingStation is a station with a single script, which tests save while the station runs.
@@ -70,7 +71,7 @@ func TestSavedIsLive(t *testing.T) {
 	const saves = 20
 	for n := 1; n <= saves; n++ {
 		s.save(n)
-		took := stationtest.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
+		took := testenv.Until(t, fmt.Sprintf("save %d is live", n), func() bool { return s.respondsWith(n) })
 		worst, sum = max(worst, took), sum+took
 	}
 	t.Logf("%d saves were live after %v on average", saves, (sum / saves).Round(time.Millisecond))

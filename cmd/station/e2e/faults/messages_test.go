@@ -57,7 +57,7 @@ func transferAndKill(t *testing.T, prefix, header string) {
 		t.Errorf("only %d of %d acknowledged transfers exist", sum.Sent, bank.Acknowledged.Load())
 	}
 	if header != "" {
-		stationtest.Until(t, "the index has caught up", func() bool {
+		testenv.Until(t, "the index has caught up", func() bool {
 			r := bank.Request(http.MethodGet, "/api/objects/account/state/count?sum=.", "")
 			return strings.Contains(r.Body, fmt.Sprintf(`"count":%d,"sum":0`, len(bank.Accounts)))
 		})

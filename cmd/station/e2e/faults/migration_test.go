@@ -58,7 +58,7 @@ func TestMigrationOutlivesKills(t *testing.T) {
 	for i := range kills {
 		var m apitypes.Migration
 		target := i*share + 1 + random.IntN(share)
-		stationtest.Until(t, "the migration has made progress", func() bool {
+		testenv.Until(t, "the migration has made progress", func() bool {
 			m = status()
 			return m.Batches >= target
 		})
@@ -68,7 +68,7 @@ func TestMigrationOutlivesKills(t *testing.T) {
 		w.url.Store(&s.URL)
 	}
 	save(stationtest.RowsMigration(batch))
-	stationtest.Until(t, "the migration has finished", func() bool { return status().State == "done" })
+	testenv.Until(t, "the migration has finished", func() bool { return status().State == "done" })
 	w.awaitWrites(t, 100)
 	stop()
 
@@ -140,5 +140,5 @@ func (w *rowWriters) write(ctx context.Context, t *testing.T, client *http.Clien
 func (w *rowWriters) awaitWrites(t *testing.T, n int64) {
 	t.Helper()
 	target := w.confirmed.Load() + n
-	stationtest.Until(t, "writes succeed", func() bool { return w.confirmed.Load() >= target })
+	testenv.Until(t, "writes succeed", func() bool { return w.confirmed.Load() >= target })
 }

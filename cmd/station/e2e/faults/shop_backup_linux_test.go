@@ -14,6 +14,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // shopBackup is a complete backup.
@@ -107,13 +108,13 @@ func (s *shopRun) verifyPaused(station *stationtest.Station, before []shopWrite)
 	shops := map[string]shopState{}
 	for _, name := range ledger.Shops {
 		var shop shopState
-		stationtest.Eventually(s.t, "the restored shop has migrated", func() error { return s.get(station.URL+"/objects/"+name, &shop) })
+		testenv.Eventually(s.t, "the restored shop has migrated", func() error { return s.get(station.URL+"/objects/"+name, &shop) })
 		if err := shop.check(); err != nil {
 			s.t.Errorf("%s in a backup: %v", name, err)
 		}
 		shops[name] = shop
 	}
-	stationtest.Eventually(s.t, "the restored index matches the shops", func() error {
+	testenv.Eventually(s.t, "the restored index matches the shops", func() error {
 		var now ledgerState
 		err := s.get(station.URL+"/objects/ledger", &now)
 		if err == nil && !maps.EqualFunc(now.Index, shops, func(stock int, shop shopState) bool { return stock == shop.Stock }) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // shopState is the response of a shop's GET handler. The maps are keyed by the ID of a write.
@@ -131,7 +132,7 @@ func (s *shopRun) verify() {
 
 // awaitSettled waits until checkSettled passes, and returns the shops.
 func (s *shopRun) awaitSettled(what string, writes []shopWrite, station func() string) (shops map[string]shopState) {
-	stationtest.Eventually(s.t, what, func() error {
+	testenv.Eventually(s.t, what, func() error {
 		time.Sleep(400 * time.Millisecond) // reading everything is expensive
 		ledger, all, err := s.readAll(station())
 		if err != nil {
@@ -160,7 +161,7 @@ func (s *shopRun) verifyInvariants() {
 			s.t.Errorf("the shop disagrees with its client about %+v", w)
 		}
 	}
-	stationtest.Eventually(s.t, "health has no critical problem except the crashes", func() error {
+	testenv.Eventually(s.t, "health has no critical problem except the crashes", func() error {
 		var health apitypes.HealthSummary
 		unexpected := func(p apitypes.Problem) bool { return p.State == "critical" && p.Kind != "crashes" }
 		if err := s.get(s.Members[0].URL+"/health/summary", &health); err != nil || slices.ContainsFunc(health.Problems, unexpected) {
@@ -209,7 +210,7 @@ func checkSettled(ledger ledgerState, shops map[string]shopState, writes []shopW
 
 // verifyConflicts checks that the replicas converge, and that each acknowledged order and transfer is in its shop or in a conflict.
 func (s *shopRun) verifyConflicts() {
-	stationtest.Eventually(s.t, "each acknowledged write is present or kept as a conflict", func() error {
+	testenv.Eventually(s.t, "each acknowledged write is present or kept as a conflict", func() error {
 		ledger, shops, err := s.readAll(s.anyStation())
 		if err != nil {
 			return err

@@ -184,7 +184,7 @@ func (s *shopRun) startKilled() {
 func (s *shopRun) awaitResponses(n int64) {
 	s.t.Helper()
 	goal := s.responses.Load() + n
-	took := stationtest.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
+	took := testenv.Until(s.t, "the shops serve requests", func() bool { return s.responses.Load() >= goal })
 	s.t.Logf("%d responses took %v", n, took.Round(time.Millisecond))
 }
 
@@ -197,7 +197,7 @@ func (s *shopRun) note(situation string) {
 
 func (s *shopRun) awaitSeen(situations ...string) {
 	for _, situation := range situations {
-		stationtest.Until(s.t, situation, func() bool {
+		testenv.Until(s.t, situation, func() bool {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			return s.seen[situation] > 0 || s.t.Failed()
@@ -211,8 +211,8 @@ func (s *shopRun) awaitCoverage() {
 	for _, kind := range pageKinds {
 		s.awaitSeen(kind + " page updated")
 	}
-	stationtest.Until(s.t, "a cached page is served", func() bool { return slices.ContainsFunc(s.Members, s.hasCacheHits) })
-	stationtest.Until(s.t, "an answer is complete", s.hasCompleteAnswer)
+	testenv.Until(s.t, "a cached page is served", func() bool { return slices.ContainsFunc(s.Members, s.hasCacheHits) })
+	testenv.Until(s.t, "an answer is complete", s.hasCompleteAnswer)
 }
 
 func (s *shopRun) kill(victim *stationtest.Member) func() {
@@ -287,7 +287,7 @@ func (s *shopRun) repeat(steps ...func()) (stop func()) {
 
 // startClients deploys the first release, opens two shops and starts the clients.
 func (s *shopRun) startClients() (stop func()) {
-	stationtest.Until(s.t, "the shop is open", func() bool {
+	testenv.Until(s.t, "the shop is open", func() bool {
 		if s.live.Load() == 0 {
 			s.deploy()
 		} else {

@@ -65,7 +65,7 @@ func TestDryRuns(t *testing.T) {
 			break
 		}
 	}
-	stationtest.Until(t, "no upload is left", func() bool { return len(v.uploads()) == 0 })
+	testenv.Until(t, "no upload is left", func() bool { return len(v.uploads()) == 0 })
 	s.Shutdown()
 }
 

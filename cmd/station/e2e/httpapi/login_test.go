@@ -53,11 +53,11 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 			defer func() { attack.end() }()
 			few := a.addresses < 100
 			if !few {
-				stationtest.Until(t, "many password hashes are queued", func() bool { return attack.tried.Load() > 5*attackRate })
+				testenv.Until(t, "many password hashes are queued", func() bool { return attack.tried.Load() > 5*attackRate })
 			}
 			for i := range 10 {
 				began := time.Now()
-				stationtest.Until(t, "ada logs in from a known browser", func() bool {
+				testenv.Until(t, "ada logs in from a known browser", func() bool {
 					r := stationtest.LogIn(t, site, "ada", "correct horse", "10.9.0.1", home)
 					if r.Status != http.StatusSeeOther {
 						return false
@@ -70,7 +70,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 					continue
 				}
 				began = time.Now()
-				stationtest.Until(t, "ada logs in from a new browser", func() bool {
+				testenv.Until(t, "ada logs in from a new browser", func() bool {
 					return stationtest.LogIn(t, site, "ada", "correct horse", fmt.Sprintf("10.9.1.%d", i), "").Status == http.StatusSeeOther
 				})
 				stationtest.Within(t, "a login from a new browser", time.Since(began), loginLimit)
@@ -78,7 +78,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 			if !few {
 				return
 			}
-			stationtest.Until(t, "the attackers are throttled", func() bool { return attack.refused.Load() > attackRate })
+			testenv.Until(t, "the attackers are throttled", func() bool { return attack.refused.Load() > attackRate })
 			var slower []float64
 			for range 5 {
 				attack.end()

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestOddRequests sends values to the example sites that the sites' own forms would never send. No request may cause a script error,
@@ -21,7 +22,7 @@ func TestOddRequests(t *testing.T) {
 	stationtest.RequireOtherAddress(t)
 	s := stationtest.LaunchRecipes(t)
 	stationtest.Shell(t, s.Cmd.Dir, s.URL, "station new guestbook --site")
-	stationtest.Until(t, "the new site responds", func() bool {
+	testenv.Until(t, "the new site responds", func() bool {
 		r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.SiteURL("guestbook", s.URL), "", nil)
 		return r.Status == http.StatusOK
 	})

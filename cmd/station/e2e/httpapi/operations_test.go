@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // tableScript is the object that the table below calls.
@@ -356,8 +357,8 @@ func runRows(t *testing.T, s *stationtest.Station, by apiClient, object string, 
 			if err := syscall.Kill(killed, syscall.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			stationtest.Until(t, r.kill+" has restarted", func() bool { now := s.PluginPID(r.kill); return now != 0 && now != killed })
-			stationtest.Until(t, "the station is ready", func() bool { return by.send(t, apiRequest{op: "ready"}).Status == http.StatusOK })
+			testenv.Until(t, r.kill+" has restarted", func() bool { now := s.PluginPID(r.kill); return now != 0 && now != killed })
+			testenv.Until(t, "the station is ready", func() bool { return by.send(t, apiRequest{op: "ready"}).Status == http.StatusOK })
 		}
 		got := by.send(t, r.req)
 		for _, text := range []*string{&got.Message, &got.Body, &got.Rows} {

@@ -16,6 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const socketRoom = `object.instances = { max = 1000 }
@@ -165,7 +166,7 @@ func TestWebSockets(t *testing.T) {
 	t.Run("close does not bring back a deleted instance", func(t *testing.T) {
 		join(t, "deleted", "ada").Send(`{"delete": 1}`).Want("closed 1012")
 		join(t, "deleted", "bob&delete=1").Want("closed 1012")
-		stationtest.Until(t, "all close functions have run", func() bool {
+		testenv.Until(t, "all close functions have run", func() bool {
 			return strings.Contains(string(s.Fetch("GET", "/metrics", nil, http.StatusOK)), "\nstation_listeners 0\n")
 		})
 		s.Fetch("GET", "/api/objects/room:deleted/state", nil, http.StatusNotFound)
@@ -275,7 +276,7 @@ func TestGuardedUpload(t *testing.T) {
 	defer conn.Close() //nolint:errcheck // the response has been read
 	fmt.Fprintf(conn, "POST /desks/a HTTP/1.1\r\nHost: office.localhost\r\nAuthorization: %s\r\nContent-Length: 200001\r\n\r\n%s",
 		session, strings.Repeat("x", 200_000))
-	stationtest.Until(t, "the guard has run", func() bool {
+	testenv.Until(t, "the guard has run", func() bool {
 		return strings.Contains(string(s.Fetch("GET", "/api/objects/office/state", nil, http.StatusOK)), "admitted")
 	})
 	stationtest.Send(t, c, "POST", site+"/logout", "", map[string]string{"Authorization": session})

@@ -64,9 +64,9 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 		})
 	}
 	// The command reconnects only after its first connection has succeeded.
-	stationtest.Until(t, "the command is following the log", func() bool { return printed.String() != "" })
+	testenv.Until(t, "the command is following the log", func() bool { return printed.String() != "" })
 	for i, victim := range []string{program, "transport-http"} {
-		stationtest.Until(t, "the load is running", func() bool { return sent.Load() > int64((i+1)*tailEntries/4) })
+		testenv.Until(t, "the load is running", func() bool { return sent.Load() > int64((i+1)*tailEntries/4) })
 		pid := s.Plugins()[victim]
 		if pid == 0 {
 			t.Fatalf("%s is not running", victim)
@@ -74,12 +74,12 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		stationtest.Until(t, "another "+victim+" runs", func() bool { p := s.Plugins()[victim]; return p != 0 && p != pid })
+		testenv.Until(t, "another "+victim+" runs", func() bool { p := s.Plugins()[victim]; return p != 0 && p != pid })
 		killed.Add(1)
 	}
 	writers.Wait()
 	log := greetings(s)
-	stationtest.Until(t, "the whole log is printed", func() bool { return strings.Count(printed.String(), "\n") >= len(log) })
+	testenv.Until(t, "the whole log is printed", func() bool { return strings.Count(printed.String(), "\n") >= len(log) })
 	compareTail(t, readEntries(t, printed.String()), log)
 	for _, e := range log {
 		delete(acknowledged, e.RequestID)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const (
@@ -206,7 +207,7 @@ func (m *tokenMatrix) createTokens() {
 		{name: "other", secret: create("other", "deploy", "other*", 0), rights: deploy, only: "other*"},
 	}
 	m.Fetch("DELETE", "/api/tokens/revoked", nil, http.StatusOK)
-	stationtest.Until(m.T, "the token expires", func() bool {
+	testenv.Until(m.T, "the token expires", func() bool {
 		return strings.Contains(string(m.Fetch("GET", "/api/tokens", nil, http.StatusOK)), `"expired":true`)
 	})
 }

@@ -50,7 +50,7 @@ func (s *autoStation) visit(host, path string) (serial string, err error) {
 func (s *autoStation) mustVisit(host, path string) (serial string) {
 	s.T.Helper()
 	var err error
-	stationtest.Until(s.T, "the order completes", func() bool {
+	testenv.Until(s.T, "the order completes", func() bool {
 		began := time.Now()
 		serial, err = s.visit(host, path)
 		return err == nil || time.Since(began) < 5*time.Second
@@ -64,7 +64,7 @@ func (s *autoStation) mustVisit(host, path string) (serial string) {
 // awaitHealth waits until the output of "station health" contains text or, if contains is false, until it no longer does.
 func (s *autoStation) awaitHealth(text string, contains bool) {
 	s.T.Helper()
-	stationtest.Until(s.T, fmt.Sprintf("health mentions %q: %t", text, contains), func() bool {
+	testenv.Until(s.T, fmt.Sprintf("health mentions %q: %t", text, contains), func() bool {
 		out := stationtest.Shell(s.T, s.work, s.URL, "station health || true")
 		return strings.Contains(out, text) == contains
 	})
@@ -179,9 +179,9 @@ func TestRenewalUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	stationtest.Until(t, "requests use the old certificate", func() bool { return before.Load() >= 50 || t.Failed() })
+	testenv.Until(t, "requests use the old certificate", func() bool { return before.Load() >= 50 || t.Failed() })
 	s.pebble.renewEarly.Store(false)
-	stationtest.Until(t, "requests use the new certificate", func() bool { return after.Load() >= 50 || t.Failed() })
+	testenv.Until(t, "requests use the new certificate", func() bool { return after.Load() >= 50 || t.Failed() })
 }
 
 // TestOwnName checks that the station obtains a certificate for its domain setting, whether that is a DNS name or an IP address.

@@ -116,7 +116,7 @@ func (b browser) navigate(url string) error {
 // open retries navigate, because the station caches a missing record, and a handshake can time out during an order.
 func (b browser) open(url string) {
 	b.t.Helper()
-	stationtest.Eventually(b.t, url+" opens", func() error { return b.navigate(url) })
+	testenv.Eventually(b.t, url+" opens", func() error { return b.navigate(url) })
 }
 
 func (b browser) run(script string) {
@@ -138,7 +138,7 @@ func (b browser) submit(fields ...string) {
 // waitForText waits until the page has loaded and contains the given text. The page may navigate in the meantime.
 func (b browser) waitForText(text string) {
 	b.t.Helper()
-	stationtest.Eventually(b.t, "the page shows "+text, func() error {
+	testenv.Eventually(b.t, "the page shows "+text, func() error {
 		ctx, cancel := context.WithTimeout(b.ctx, 5*time.Second) // a document that is being replaced may never respond
 		defer cancel()
 		got, err := chromedp.Run(ctx, chromedp.Evaluate[string](`document.readyState == "complete" ? document.body.innerText : ""`))

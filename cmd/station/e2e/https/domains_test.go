@@ -72,7 +72,7 @@ func TestDomainCertificate(t *testing.T) {
 	s.Shutdown()
 	s.names.records.Delete("boards.acme.com")
 	s.launch(t)
-	stationtest.Until(t, "the domain stops", func() bool {
+	testenv.Until(t, "the domain stops", func() bool {
 		_, err := s.visit("boards.acme.com", "/")
 		return err != nil
 	})

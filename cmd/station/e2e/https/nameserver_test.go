@@ -14,6 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // nameServer serves the TXT records of tenants' domains. It resolves all names to 127.0.0.1, except those that begin with "nodns".
@@ -67,7 +68,7 @@ function POST(request) state.set("domain", request.domain, request.ttl and { ttl
 // awaitPage waits until a proxy's request for a host returns the given text.
 func awaitPage(t *testing.T, publicURL, host, text string) {
 	t.Helper()
-	stationtest.Eventually(t, host+" shows "+text, func() error {
+	testenv.Eventually(t, host+" shows "+text, func() error {
 		c := stationtest.TLSClient(t, strings.TrimPrefix(publicURL, "http://"), nil)
 		defer c.CloseIdleConnections()
 		proxy := map[string]string{"X-Forwarded-For": "192.0.2.1", "X-Forwarded-Proto": "https"}
@@ -101,7 +102,7 @@ func checkDomainInCluster(t *testing.T, settings string, flags func(*stationtest
 	c.AwaitSeen(t)
 	c.SaveSource(t, first, "team", teamScript)
 	request := func(method, path string) {
-		stationtest.Until(t, path, func() bool { return !c.Request(method, first, path, "").Retryable() })
+		testenv.Until(t, path, func() bool { return !c.Request(method, first, path, "").Retryable() })
 	}
 	request(http.MethodPost, "/api/objects/team:ada/create")
 	request(http.MethodPost, "/objects/team:ada?domain=acme.com")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestCPUScaling checks that the kernel uses half of its CPUs while all calls are short, and all of them once a long script runs.
@@ -49,7 +50,7 @@ func TestCPUScaling(t *testing.T) {
 func awaitCPUs(t *testing.T, s *stationtest.Station, c *http.Client, want int) {
 	t.Helper()
 	line := fmt.Sprintf("\nstation_cpus %d\n", want)
-	stationtest.Until(t, fmt.Sprintf("/metrics has %q", line), func() bool {
+	testenv.Until(t, fmt.Sprintf("/metrics has %q", line), func() bool {
 		return strings.Contains(stationtest.Get(t.Context(), c, s.URL+"/metrics").Body, line)
 	})
 }

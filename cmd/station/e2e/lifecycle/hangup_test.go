@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const slowScript = `function GET() local began = time.now() while time.now() - began < 0.5 do end return "done" end`
@@ -28,11 +29,11 @@ func TestHangup(t *testing.T) {
 	s := stationtest.LaunchIn(t, work)
 	results := make(chan stationtest.Result, 1)
 	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
+	testenv.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := s.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	stationtest.Until(t, "the station logs its shutdown", func() bool { return strings.Contains(s.Logs.String(), "station is stopping") })
+	testenv.Until(t, "the station logs its shutdown", func() bool { return strings.Contains(s.Logs.String(), "station is stopping") })
 	if err := s.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}

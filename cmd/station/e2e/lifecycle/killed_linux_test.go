@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestKilledTests checks that a killed test binary leaves no process behind, even a frozen one. The test runs itself in a child process,
@@ -44,7 +45,7 @@ func TestKilledTests(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, pid := range pids {
-		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	<-tests.Done
 }

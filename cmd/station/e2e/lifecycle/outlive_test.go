@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUnwritableLog checks that a station keeps serving, without blocking calls, when its output cannot be written.
@@ -82,7 +83,7 @@ func (s *unread) save(text string) {
 // waitForBody waits until the response to a GET of path contains want.
 func (s *unread) waitForBody(path, want string) {
 	s.t.Helper()
-	stationtest.Until(s.t, "the response contains "+want, func() bool {
+	testenv.Until(s.t, "the response contains "+want, func() bool {
 		select {
 		case <-s.Done:
 			s.t.Fatalf("the station exited: %v", s.Cmd.ProcessState)

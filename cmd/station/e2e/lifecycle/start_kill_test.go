@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestStorageKilledWhileStarting checks that if the storage plugin dies while objects are loading, the station waits for the plugin
@@ -23,7 +24,7 @@ func TestStorageKilledWhileStarting(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(r.Kill)
-	stationtest.Until(t, "a script has been stored", func() bool {
+	testenv.Until(t, "a script has been stored", func() bool {
 		journal, err := os.ReadFile(filepath.Join(data, "journal", "000001.tsv"))
 		return err == nil && strings.Contains(string(journal), "function GET")
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // manyScripts returns a folder with enough scripts to make the first start slow.
@@ -25,7 +26,7 @@ func manyScripts(t *testing.T) string {
 // storageOf waits until a starting station has launched its storage plugin, and returns the plugin's process ID.
 func storageOf(t *testing.T, r *stationtest.Process) (pid int) {
 	t.Helper()
-	stationtest.Until(t, "the storage plugin runs", func() bool {
+	testenv.Until(t, "the storage plugin runs", func() bool {
 		pid = stationtest.PluginsOf(t, r.Cmd.Process.Pid)["storage-tsv"]
 		return pid != 0
 	})

@@ -76,7 +76,7 @@ func termUnderLoad(t *testing.T) {
 			all.Go(client.run)
 		}
 	}
-	stationtest.Until(t, "each client has received a response", func() bool {
+	testenv.Until(t, "each client has received a response", func() bool {
 		for _, c := range clients {
 			if c.succeeded.Load() == 0 {
 				return false
@@ -91,7 +91,7 @@ func termUnderLoad(t *testing.T) {
 	stationtest.Within(t, "shutdown under load", time.Since(began), transport.DrainTime)
 	all.Wait()
 	for name, pid := range pids {
-		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	if log := s.Logs.String(); strings.Contains(log, "level=WARN") || strings.Contains(log, "level=ERROR") {
 		t.Errorf("the station did not shut down cleanly:\n%s", log)
@@ -248,7 +248,7 @@ func sendSlowly(w io.Writer, target string) error {
 func TestTermTwice(t *testing.T) {
 	t.Run("during shutdown", func(t *testing.T) {
 		termTwice(t, syscall.SIGTERM, func(s *stationtest.Station) {
-			stationtest.Until(t, "the station logs its shutdown", func() bool {
+			testenv.Until(t, "the station logs its shutdown", func() bool {
 				return strings.Contains(s.Logs.String(), "station is stopping")
 			})
 		}, syscall.SIGTERM)
@@ -280,7 +280,7 @@ func termTwiceInACall(t *testing.T, second syscall.Signal, wait func(*stationtes
 	pids := s.PIDs()
 	results, sentAt := make(chan stationtest.Result, 1), time.Now()
 	go func() { results <- stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/slow") }()
-	stationtest.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
+	testenv.Until(t, "the call has started", func() bool { return s.HasRunningCall("slow") || len(results) > 0 })
 	if err := s.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func termTwiceInACall(t *testing.T, second syscall.Signal, wait func(*stationtes
 	}
 	<-s.Done
 	for name, pid := range pids {
-		stationtest.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
+		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
 	}
 	stationtest.Within(t, "exit after a second signal", time.Since(began), time.Second)
 	if a := <-results; a.Status != 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // awkward puts special characters and edge cases in every kind of field.
@@ -75,7 +76,7 @@ func TestRestoreKilled(t *testing.T) {
 	c := stationtest.NewClient(t)
 	for _, victim := range []string{"storage", "kernel"} {
 		w, result := beginRestore(s, c, "half", whole[:len(whole)-2048]) // everything but the last 2 KiB
-		stationtest.Until(t, "a part of the backup is staged", func() bool {
+		testenv.Until(t, "a part of the backup is staged", func() bool {
 			select {
 			case err := <-result:
 				t.Fatalf("the restore returned before the upload was complete: %v", err)
@@ -88,7 +89,7 @@ func TestRestoreKilled(t *testing.T) {
 		} else if err := syscall.Kill(storage, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		} else {
-			stationtest.Until(t, "the storage plugin has restarted", func() bool {
+			testenv.Until(t, "the storage plugin has restarted", func() bool {
 				p := s.PluginPID("storage-tsv")
 				return p != 0 && p != storage
 			})
@@ -100,11 +101,11 @@ func TestRestoreKilled(t *testing.T) {
 		if victim == "kernel" {
 			s = stationtest.LaunchIn(t, work)
 		}
-		stationtest.Until(t, "the station is ready", func() bool {
+		testenv.Until(t, "the station is ready", func() bool {
 			return stationtest.Get(t.Context(), c, s.URL+"/health/ready").Status == http.StatusOK
 		})
 		s.Fetch(http.MethodGet, "/objects/half", nil, http.StatusNotFound)
-		stationtest.Until(t, "the staged part is deleted", func() bool { return !isStaged() })
+		testenv.Until(t, "the staged part is deleted", func() bool { return !isStaged() })
 	}
 	s.Restore("?as=half", bytes.NewReader(whole))
 	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/api/backup/half", nil, http.StatusOK))); d != "" {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const exhaustionScript = `object.access = "public"
@@ -142,7 +143,7 @@ func TestGreedyClient(t *testing.T) {
 	}
 	grew := peakGrowth(s, func() {
 		admitted := 0
-		stationtest.Until(t, "the address has used up its downloads", func() bool {
+		testenv.Until(t, "the address has used up its downloads", func() bool {
 			for _, c := range hold(batch, "GET /objects/site?file=film"+host+"\r\n") {
 				line := make([]byte, len("HTTP/1.1 200"))
 				_ = c.SetReadDeadline(time.Now().Add(stationtest.Patience)) // if this fails, so does the read
@@ -159,7 +160,7 @@ func TestGreedyClient(t *testing.T) {
 		if admitted < 40*6 {
 			t.Errorf("%d downloads were admitted, too few for 40 browsers", admitted)
 		}
-		stationtest.Until(t, "the address has used up its uploads", func() bool {
+		testenv.Until(t, "the address has used up its uploads", func() bool {
 			hold(batch, "PUT /objects/site"+host+"Content-Type: "+formType+"\r\nContent-Length: 999999\r\n\r\n"+form)
 			return upload(stationtest.NewClient(t)).Status == http.StatusTooManyRequests
 		})

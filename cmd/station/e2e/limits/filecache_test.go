@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const downloadScript = `object = { access = "public", host = "files.example" }
@@ -102,7 +103,7 @@ func TestCachedDownloadsPerClient(t *testing.T) {
 		t.Errorf("a second download got %d, want 429", got.Status)
 	}
 	_ = stalled.Body.Close()
-	stationtest.Until(t, "the client may download again", func() bool {
+	testenv.Until(t, "the client may download again", func() bool {
 		return stationtest.Get(t.Context(), c, site).Body == content
 	})
 }
@@ -139,7 +140,7 @@ func TestTemporaryFolderDeleted(t *testing.T) {
 	s, c := stationtest.Launch(t, cmd), stationtest.NewClient(t)
 	stationtest.Send(t, c, "GET", s.URL+"/health", "", nil) // once the transport responds, its socket exists
 	cache.Delete()
-	stationtest.Until(t, "the station reports the missing folder", func() bool {
+	testenv.Until(t, "the station reports the missing folder", func() bool {
 		got := stationtest.Send(t, c, "GET", s.URL+"/health", "", nil)
 		return strings.Contains(got.Body, `"ready":false`) && strings.Contains(got.Body, "without the temporary folder")
 	})

@@ -64,7 +64,7 @@ func TestLargeObjectLoads(t *testing.T) {
 	saved := backUp()
 	if stationtest.Strict {
 		during(s, "settling", func() {
-			stationtest.Until(t, "storage has returned its memory", func() bool { return memoryOf(s)["storage-tsv"] < smallStorage })
+			testenv.Until(t, "storage has returned its memory", func() bool { return memoryOf(s)["storage-tsv"] < smallStorage })
 		})
 	}
 	s.Shutdown()
@@ -93,7 +93,7 @@ func wantSmallStorage(t *testing.T, peaks memoryUsage) {
 func wantRow(s *stationtest.Station, n int, want string) {
 	s.T.Helper()
 	var got stationtest.Result
-	stationtest.Until(s.T, "the object is loaded", func() bool {
+	testenv.Until(s.T, "the object is loaded", func() bool {
 		got = stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), fmt.Sprint(s.URL, "/objects/large?n=", n))
 		return !strings.Contains(got.Body, "object_loading")
 	})

@@ -82,11 +82,11 @@ function GET() return long end`
 		}
 	}
 	if handles != nil {
-		stationtest.Until(t, "the connections are open", func() bool {
+		testenv.Until(t, "the connections are open", func() bool {
 			return stationtest.OpenFiles(pids)["transport-http"] >= handles["transport-http"]+3*slowConnections
 		})
 	}
-	stationtest.Until(t, "the slow clients' calls have run", func() bool {
+	testenv.Until(t, "the slow clients' calls have run", func() bool {
 		return stationtest.Get(t.Context(), c, s.URL+"/objects/long").Status == http.StatusOK
 	})
 	burst := round(s, c, func() bool { return responses.Load() < int64(slowConnections) && !t.Failed() })
@@ -121,7 +121,7 @@ function GET() return long end`
 		}
 	}
 	for name, n := range handles {
-		stationtest.Until(t, name+" has released its file descriptors", func() bool { return stationtest.OpenFiles(pids)[name] <= n+2 })
+		testenv.Until(t, name+" has released its file descriptors", func() bool { return stationtest.OpenFiles(pids)[name] <= n+2 })
 	}
 	if n := s.StoredCount(); n != 0 {
 		t.Errorf("got count %d, want 0", n)

@@ -90,8 +90,8 @@ func TestClusterSerializesDeployments(t *testing.T) {
 
 	down := c.Members[2]
 	down.Kill()
-	stationtest.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(4)) })
-	stationtest.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(5)) })
+	testenv.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(4)) })
+	testenv.Eventually(t, "deploying", func() error { return deploy(founder.URL, request(5)) })
 	must(t, deploy(c.Members[1].URL, apitypes.DeployRequest{Rollback: true, Message: "4"}))
 	c.AwaitAllVoting(t)
 	if got := liveRelease(t, down.URL); got != 4 {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -109,7 +110,7 @@ func call(c *http.Client, url, object string) (int, error) {
 func liveRelease(t *testing.T, url string) (n int) {
 	t.Helper()
 	var tree apitypes.SourceTree
-	stationtest.Eventually(t, "listing the sources", func() error { return send(client, http.MethodGet, url+"/api/sources", nil, &tree) })
+	testenv.Eventually(t, "listing the sources", func() error { return send(client, http.MethodGet, url+"/api/sources", nil, &tree) })
 	var list apitypes.DeploymentList
 	must(t, send(client, http.MethodGet, url+"/api/deployments", nil, &list))
 	last := list.Deployments[0]
@@ -130,7 +131,7 @@ func liveRelease(t *testing.T, url string) (n int) {
 		}
 	}
 	for _, object := range lasting() {
-		stationtest.Eventually(t, "calling "+object, func() error {
+		testenv.Eventually(t, "calling "+object, func() error {
 			got, err := call(client, url, object)
 			if err == nil && got != n {
 				err = fmt.Errorf("got release %d, want %d", got, n) // the object's home may be another station

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestSuccessorFinishesDeployment checks that a station with an empty disk completes a deployment that a killed station left unfinished.
@@ -34,7 +35,7 @@ func TestSuccessorFinishesDeployment(t *testing.T) {
 	pgtest.Exec(t, url, `DROP TRIGGER reject ON station.kv`)
 
 	s = launch()
-	stationtest.Until(t, "the deployment is finished", func() bool {
+	testenv.Until(t, "the deployment is finished", func() bool {
 		return !strings.Contains(string(s.Fetch("GET", "/api/deployments", nil, 200)), `"unfinished":true`)
 	})
 	if got := liveRelease(t, s.URL); got != 2 {

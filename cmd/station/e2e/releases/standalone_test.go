@@ -32,7 +32,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 	objects := lasting()
 	for _, url := range urls { // a deployment waits only briefly for the other stations
 		for _, object := range objects {
-			stationtest.Eventually(t, "calling "+object, func() error { _, err := call(client, url, object); return err })
+			testenv.Eventually(t, "calling "+object, func() error { _, err := call(client, url, object); return err })
 		}
 	}
 	var calls atomic.Int64
@@ -60,7 +60,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 	for n := 1; n <= deployments && !t.Failed(); n++ {
 		before := calls.Load()
 		must(t, deploy(urls[n%len(urls)], request(n)))
-		stationtest.Until(t, "the clients make progress", func() bool { return calls.Load() > before || t.Failed() })
+		testenv.Until(t, "the clients make progress", func() bool { return calls.Load() > before || t.Failed() })
 	}
 	t.Logf("%d deployments and %d calls in %v", deployments, calls.Load(), time.Since(began).Round(time.Millisecond))
 }
@@ -69,7 +69,7 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 func interrupt(t *testing.T, url string, n int, delay time.Duration, kill func()) error {
 	r := request(n)
 	var plan apitypes.DeployPlan
-	stationtest.Eventually(t, "planning", func() error { return send(client, http.MethodPost, url+"/api/deployments/plan", r, &plan) })
+	testenv.Eventually(t, "planning", func() error { return send(client, http.MethodPost, url+"/api/deployments/plan", r, &plan) })
 	r.PlanID = plan.PlanID
 	result := make(chan error, 1)
 	go func() { result <- deploy(url, r) }()
@@ -124,7 +124,7 @@ func killDuringDeployments(t *testing.T, watch bool) {
 
 func awaitFiles(t *testing.T, scripts string, want map[string]string) {
 	t.Helper()
-	stationtest.Eventually(t, "the scripts folder has the release", func() error {
+	testenv.Eventually(t, "the scripts folder has the release", func() error {
 		for path, text := range want {
 			if got, err := os.ReadFile(filepath.Join(scripts, path)); string(got) != text {
 				return errors.Join(fmt.Errorf("%s contains %q", path, got), err)

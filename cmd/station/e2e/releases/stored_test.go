@@ -16,6 +16,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestStoredCodeSurvives(t *testing.T) { restartOneStation(t, "watch = false\n") }
@@ -43,8 +44,8 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 	}
 	live := 1
 	// The first deployment adopts the scripts, so that they can be pruned.
-	stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(0)) })
-	stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
+	testenv.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(0)) })
+	testenv.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
 	stopAll(t, running)
 
 	for _, c := range []struct {
@@ -73,16 +74,16 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 			if got := liveRelease(t, s.URL); got != live {
 				t.Fatalf("%s: release %d is live, want %d", c.name, got, live)
 			}
-			stationtest.Until(t, "the station warns about its folder", func() bool {
+			testenv.Until(t, "the station warns about its folder", func() bool {
 				return strings.Count(s.Logs.String(), ignoredWarning) >= c.warnings
 			})
 		}
-		stationtest.Eventually(t, "saving a script that needs the stored modules", func() error {
+		testenv.Eventually(t, "saving a script that needs the stored modules", func() error {
 			body := map[string]string{"code": relinked}
 			return send(client, http.MethodPut, running[0].URL+"/api/objects/relinked/source", body, new(any))
 		})
 		live++
-		stationtest.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
+		testenv.Eventually(t, "deploying", func() error { return deploy(running[0].URL, request(live)) })
 		stopAll(t, running)
 		for _, s := range running {
 			if got := strings.Count(s.Logs.String(), ignoredWarning); got != c.warnings {
@@ -98,7 +99,7 @@ func restartWithEveryFolder(t *testing.T, folders []string, start func() []*stat
 // awaitSources waits until a station has exactly the given files.
 func awaitSources(t *testing.T, url string, want map[string]string) {
 	t.Helper()
-	stationtest.Eventually(t, "the station has the sources", func() error {
+	testenv.Eventually(t, "the station has the sources", func() error {
 		var tree apitypes.SourceTree
 		if err := send(client, http.MethodGet, url+"/api/sources", nil, &tree); err != nil {
 			return err

@@ -148,7 +148,7 @@ func (w *workload) awaitService(m *machine, after string, limit time.Duration) {
 	w.t.Helper()
 	began := time.Now()
 	for counter := range counters {
-		stationtest.Until(w.t, "a write succeeds after "+after, func() bool { return w.request(m, counter, true) })
+		testenv.Until(w.t, "a write succeeds after "+after, func() bool { return w.request(m, counter, true) })
 	}
 	stationtest.Within(w.t, "recovery after "+after, time.Since(began), limit)
 }
@@ -157,7 +157,7 @@ func (w *workload) awaitService(m *machine, after string, limit time.Duration) {
 func (w *workload) awaitLoad() {
 	w.t.Helper()
 	goal := w.acknowledged.Load() + 100
-	stationtest.Until(w.t, "the writers make progress", func() bool { return w.acknowledged.Load() >= goal })
+	testenv.Until(w.t, "the writers make progress", func() bool { return w.acknowledged.Load() >= goal })
 }
 
 // counterModel specifies a counter. The input says whether the operation writes, and the output is the count.
@@ -259,7 +259,7 @@ func (w *workload) freeze(victim, other *machine) {
 
 func (w *workload) killPlugin(victim, _ *machine) {
 	name := []string{"storage-postgres", "cluster-postgres"}[w.random.IntN(2)]
-	stationtest.Until(w.t, name+" is killed", func() bool { // there is none between two terms
+	testenv.Until(w.t, name+" is killed", func() bool { // there is none between two terms
 		pid := stationtest.PluginsOf(w.t, victim.Cmd.Process.Pid)[name]
 		return pid != 0 && syscall.Kill(pid, syscall.SIGKILL) == nil
 	})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestGuardOnTwoStations checks that a guarded socket ends when the site's home drains or dies, although the instance stays where it is.
@@ -24,7 +25,7 @@ func TestGuardOnTwoStations(t *testing.T) {
 			site, other = b, a
 		}
 		desk := 0
-		stationtest.Until(t, "a desk is on the other station", func() bool {
+		testenv.Until(t, "a desk is on the other station", func() bool {
 			desk++
 			return homeOf(fmt.Sprint("desk:", desk)) == other.id
 		})

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // startPair starts two stations, and makes the first write to the ledger. Only one of them is its home, so the other writes nothing.
@@ -25,7 +25,7 @@ func startPair(t *testing.T, url string) (a, b *machine) {
 // advance makes sure that the ledger's write with the given number is applied, and that it is the last one.
 func (m *machine) advance(n int) {
 	m.t.Helper()
-	stationtest.Until(m.t, fmt.Sprint("write ", n, " is acknowledged"), func() bool {
+	testenv.Until(m.t, fmt.Sprint("write ", n, " is acknowledged"), func() bool {
 		r := send(oneShot, "GET", m.operator+ledgerPath)
 		if r.Status == http.StatusOK && strings.Contains(r.Body, fmt.Sprintf(`"count":%d`, n-1)) {
 			r = send(oneShot, "POST", fmt.Sprint(m.operator, ledgerPath, "?id=", n))
@@ -85,7 +85,7 @@ func TestOldPrimaryReturns(t *testing.T) {
 	a.await("GET", "/health/summary", http.StatusOK, "Commits do not wait for a replica")
 	primary.Start(t)
 	pgtest.Exec(t, database, "ALTER SYSTEM RESET synchronous_standby_names", "SELECT pg_reload_conf()") // so that it could serve
-	stationtest.Until(t, "the old primary is marked", func() bool {
+	testenv.Until(t, "the old primary is marked", func() bool {
 		return pgtest.Query[bool](t, database, "SELECT EXISTS (TABLE station.loss)")
 	})
 

@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -73,7 +74,7 @@ func newMachine(t *testing.T, id, database, settings string) *machine {
 func (m *machine) start(scripts ...string) *machine {
 	m.t.Helper()
 	if m.Process != nil {
-		stationtest.Until(m.t, "the previous station's plugins have closed their sockets", func() bool {
+		testenv.Until(m.t, "the previous station's plugins have closed their sockets", func() bool {
 			return !isListening(m.operator) && !isListening(m.public)
 		})
 	}
@@ -136,7 +137,7 @@ func (m *machine) wantOutput(succeeds bool, text string, args ...string) {
 // await waits until the operator listener responds to a request with the given status and text, and returns the body.
 func (m *machine) await(method, path string, status int, text string) (body string) {
 	m.t.Helper()
-	stationtest.Until(m.t, fmt.Sprintf("%s %s on %s returns %d %s", method, path, m.id, status, text), func() bool {
+	testenv.Until(m.t, fmt.Sprintf("%s %s on %s returns %d %s", method, path, m.id, status, text), func() bool {
 		select {
 		case <-m.Done:
 			m.t.Fatalf("station %s has exited", m.id)
@@ -152,7 +153,7 @@ func (m *machine) await(method, path string, status int, text string) (body stri
 func (m *machine) awaitActive() *machine {
 	m.t.Helper()
 	m.await("GET", "/health/ready", http.StatusOK, "")
-	stationtest.Until(m.t, "the commands find the station", func() bool { return m.command("ls").Run() == nil })
+	testenv.Until(m.t, "the commands find the station", func() bool { return m.command("ls").Run() == nil })
 	return m
 }
 
@@ -161,7 +162,7 @@ func awaitOwners(owners ...*machine) {
 	t := owners[0].t
 	t.Helper()
 	for _, m := range owners {
-		stationtest.Until(t, fmt.Sprintf("%s sees %d stations share all shards", m.id, len(owners)), func() bool {
+		testenv.Until(t, fmt.Sprintf("%s sees %d stations share all shards", m.id, len(owners)), func() bool {
 			var list apitypes.StationList
 			_ = json.Unmarshal([]byte(send(oneShot, "GET", m.operator+"/api/cluster/stations").Body), &list) // empty after an error
 			total, found := 0, 0

@@ -13,6 +13,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // longLease is a setting that keeps the lease from expiring during a test. A station then loses the lease only after an error or by
@@ -36,7 +37,7 @@ func TestWrongSettingsStopTheStation(t *testing.T) {
 		"form a cluster by themselves":       newMachine(t, "a", database, `join_token = "0123456789abcdef0123456789abcdef"`),
 	} {
 		m.start()
-		stationtest.Until(t, "the station exits", func() bool { return stationtest.Exited(m.Cmd.Process.Pid) })
+		testenv.Until(t, "the station exits", func() bool { return stationtest.Exited(m.Cmd.Process.Pid) })
 		<-m.Done
 		if m.Cmd.ProcessState.Success() || !strings.Contains(m.Logs.String(), want) {
 			t.Errorf("the station exited with %v and the log %q, want a failure and %q", m.Cmd.ProcessState, m.Logs, want)
@@ -99,7 +100,7 @@ func TestStartDuringOutage(t *testing.T) {
 	m.start("ledger.lua", ledgerScript)
 	m.await("GET", "/health", 200, "cannot connect to PostgreSQL")
 	m.await("GET", "/health/status", 503, "no_lease")
-	stationtest.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "cannot connect to PostgreSQL") })
+	testenv.Until(t, "an alert arrives", func() bool { return strings.Contains(alerts.String(), "cannot connect to PostgreSQL") })
 	m.wantOutput(false, "cannot connect to PostgreSQL", "health")
 	server.Start(t)
 	m.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
@@ -120,7 +121,7 @@ func TestUnknownCommit(t *testing.T) {
 	synchronize("missing")
 	id, acknowledged := 1, 1
 	var r stationtest.Response
-	stationtest.Until(t, "a write is held", func() bool {
+	testenv.Until(t, "a write is held", func() bool {
 		id++
 		r = send(oneShot, "POST", fmt.Sprint(m.operator, ledgerPath, "?id=", id))
 		acknowledged += stationtest.BoolToInt(r.Status == http.StatusOK)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestSecondStation(t *testing.T) {
@@ -104,9 +105,9 @@ func TestInterruptedFirstStart(t *testing.T) {
 	pgtest.Exec(t, database, `ALTER TABLE station.kv ADD CONSTRAINT stuck CHECK (key <> 'oreminder')`)
 	scripts := []string{"ledger.lua", ledgerScript, "reminder.lua", reminderScript}
 	a := newMachine(t, "a", database, longLease).start(scripts...)
-	stationtest.Until(t, "the first start is stuck", func() bool { return strings.Contains(a.Logs.String(), "stuck") })
+	testenv.Until(t, "the first start is stuck", func() bool { return strings.Contains(a.Logs.String(), "stuck") })
 	b := newMachine(t, "b", database, longLease).start(scripts...)
-	stationtest.Until(t, "b has a lease", func() bool { return pgtest.Query[int](t, database, `SELECT count(*) FROM station.lease`) == 2 })
+	testenv.Until(t, "b has a lease", func() bool { return pgtest.Query[int](t, database, `SELECT count(*) FROM station.lease`) == 2 })
 	a.Kill()
 	pgtest.Exec(t, database, `ALTER TABLE station.kv DROP CONSTRAINT stuck`, `UPDATE station.lease SET duration_ns = 0 WHERE station = 'a'`)
 	b.await("GET", ledgerPath, 200, `"count":0`)
@@ -136,7 +137,7 @@ func TestInstancesOnTwoStations(t *testing.T) {
 	defer func() { _ = stream.Body.Close() }()
 	var feed stationtest.LockedBuffer
 	go func() { _, _ = io.Copy(&feed, stream.Body) }()
-	stationtest.Until(t, "the feed covers both stations", func() bool { return strings.Contains(feed.String(), ",b.") })
+	testenv.Until(t, "the feed covers both stations", func() bool { return strings.Contains(feed.String(), ",b.") })
 
 	carts := map[string]string{} // one on each station
 	for i := range 10 {
@@ -159,7 +160,7 @@ func TestInstancesOnTwoStations(t *testing.T) {
 		a.await("GET", "/api/objects/cart/calls", 200, failed)
 		a.wantOutput(false, "broken", "replay", "cart", failed)
 		b.wantOutput(false, "broken", "replay", "cart", failed, "--live")
-		stationtest.Until(t, "the feed has the log of "+cart, func() bool {
+		testenv.Until(t, "the feed has the log of "+cart, func() bool {
 			send(oneShot, "PUT", b.operator+"/objects/"+cart)
 			return strings.Contains(feed.String(), `"object_id":"`+cart+`"`)
 		})
@@ -211,7 +212,7 @@ func TestScheduledBackupRunsOnce(t *testing.T) {
 		must(t, err)
 		return len(found)
 	}
-	stationtest.Until(t, "there is a backup", func() bool { return backups() > 0 })
+	testenv.Until(t, "there is a backup", func() bool { return backups() > 0 })
 	front.await("POST", ledgerPath+"?id=1", 200, `"count":1`)
 	home.wantOutput(true, "", "restore", "--backup", "latest", "--yes") // front reads it, and sends it back to home
 	front.await("GET", ledgerPath, 200, `"count":0`)

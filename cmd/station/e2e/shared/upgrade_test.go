@@ -11,6 +11,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const cartMigrations = "/api/objects/cart/migrations"
@@ -44,7 +45,7 @@ func (m *machine) saveMigration(body string) {
 // awaitMigration waits for the migration like a deployment, which gives up at the first failure.
 func (m *machine) awaitMigration() {
 	m.t.Helper()
-	stationtest.Until(m.t, "the migration is done", func() bool {
+	testenv.Until(m.t, "the migration is done", func() bool {
 		r := send(oneShot, "GET", m.operator+cartMigrations)
 		if strings.Contains(r.Body, `"failed"`) {
 			m.t.Fatalf("the migration is reported as failed: %s", r)

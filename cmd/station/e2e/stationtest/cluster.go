@@ -19,7 +19,7 @@ import (
 // Move moves an object to a member, and retries until that succeeds.
 func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	t.Helper()
-	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
+	testenv.Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
 		body := fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)
 		a := c.Request(http.MethodPost, c.Running()[0], "/api/cluster/move", body)
 		if a.Status != http.StatusOK {
@@ -171,7 +171,7 @@ func (c *Cluster) await(t *testing.T, what string, ok func(rows []ClusterStation
 			t.Logf("last member lists: %+v", last)
 		}
 	}()
-	return Until(t, what, func() bool {
+	return testenv.Until(t, what, func() bool {
 		for _, m := range c.Running() {
 			last[m.ID] = c.Stations(m)
 			if !ok(last[m.ID]) {
@@ -225,7 +225,7 @@ func BoolToInt(b bool) int {
 // Leader waits for a leader and returns it.
 func (c *Cluster) Leader(t *testing.T) (leader *Member) {
 	t.Helper()
-	Until(t, "the cluster has a leader", func() bool {
+	testenv.Until(t, "the cluster has a leader", func() bool {
 		for _, m := range c.Running() {
 			if slices.ContainsFunc(c.Stations(m), func(r ClusterStation) bool { return r.Leader && r.Station == m.ID }) {
 				leader = m
@@ -266,7 +266,7 @@ func (c *Cluster) PutSource(m *Member, object, text string) Result {
 // SaveSource saves an object's source through m, and retries until there is a leader.
 func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.Duration {
 	t.Helper()
-	return Until(t, "saving "+object, func() bool {
+	return testenv.Until(t, "saving "+object, func() bool {
 		a := c.PutSource(m, object, text)
 		if a.Status != http.StatusOK && !a.Retryable() && !strings.Contains(a.Body, "outcome_unknown") {
 			t.Fatalf("saving %s: %d %s", object, a.Status, a.Body)
@@ -278,7 +278,7 @@ func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.
 // AwaitSource waits until every running member has the given version of an object.
 func (c *Cluster) AwaitSource(t *testing.T, object, text string, version uint64) time.Duration {
 	t.Helper()
-	return Until(t, fmt.Sprintf("version %d of %s is on all stations", version, object), func() bool {
+	return testenv.Until(t, fmt.Sprintf("version %d of %s is on all stations", version, object), func() bool {
 		return !slices.ContainsFunc(c.Running(), func(m *Member) bool {
 			got, number := c.Source(m, object)
 			return got != text || number != version
@@ -315,7 +315,7 @@ func (c *Cluster) CreateCounterAt(t *testing.T, home *Member, name string) strin
 func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
 	t.Helper()
 	for _, object := range objects {
-		Until(t, home.ID+" runs "+object, func() bool {
+		testenv.Until(t, home.ID+" runs "+object, func() bool {
 			return c.Request(http.MethodPost, home, "/objects/"+object, "").Status == http.StatusOK
 		})
 	}

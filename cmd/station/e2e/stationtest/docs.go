@@ -18,6 +18,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/docsite"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // DeployBlock returns the first code block in the production guides that has the given language and contains the given text.
@@ -205,7 +206,7 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 		return firstEvent(t, stream)
 	}
 	file := strings.HasPrefix(line, "cat ")
-	Until(t, line, func() bool {
+	testenv.Until(t, line, func() bool {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))

@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // FileCache is a temporary folder for the stations of one test, through which the test sees their cached files.
@@ -37,7 +39,7 @@ func (c FileCache) Delete() {
 // Await waits until the cache holds n copies, and returns their paths.
 func (c FileCache) Await(n int) (paths []string) {
 	c.t.Helper()
-	Until(c.t, "the file cache holds "+FormatCount(n)+" copies", func() bool {
+	testenv.Until(c.t, "the file cache holds "+FormatCount(n)+" copies", func() bool {
 		paths, _ = filepath.Glob(filepath.Join(c.dir, "station-*", "file-*")) // the pattern is valid
 		return len(paths) == n
 	})

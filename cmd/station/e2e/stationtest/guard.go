@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The scripts "office" and "desk", for CheckGuard.
@@ -34,13 +36,15 @@ func CheckGuard(t *testing.T, station, name string) Socket {
 	t.Helper()
 	c, site := LoopbackClient(), SiteURL("office", station)
 	desk := site + "/desks/" + name
-	Until(t, "the guard refuses a request", func() bool { return Send(t, c, "POST", desk, "", nil).Status == http.StatusUnauthorized })
+	testenv.Until(t, "the guard refuses a request", func() bool {
+		return Send(t, c, "POST", desk, "", nil).Status == http.StatusUnauthorized
+	})
 	logIn := func() map[string]string {
 		return map[string]string{"Authorization": "Bearer " + Send(t, c, "POST", site, "", nil).Body}
 	}
 	leaving, staying := logIn(), logIn()
 	post := func(want string) {
-		Until(t, "the desk responds with "+want, func() bool {
+		testenv.Until(t, "the desk responds with "+want, func() bool {
 			r := Send(t, c, "POST", desk, strings.Repeat("x", 200_000), staying)
 			return strings.Contains(r.Body, want) && len(r.Header["Set-Cookie"]) == 1
 		})

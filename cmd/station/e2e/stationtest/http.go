@@ -139,7 +139,7 @@ func ThroughNginx(t *testing.T, servers string) *http.Client {
 		_, port, _ := net.SplitHostPort(address)
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(work, port))
 	}
-	Until(t, "nginx accepts connections", func() bool {
+	testenv.Until(t, "nginx accepts connections", func() bool {
 		c, err := dial(t.Context(), "", ":80")
 		return err == nil && c.Close() == nil
 	})

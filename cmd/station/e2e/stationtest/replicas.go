@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // AwaitEqual waits until an object has the same state, history, files, log and versions on all stations.
@@ -25,7 +26,7 @@ func (c *Cluster) AwaitEqual(t *testing.T, object string) {
 		}
 	}()
 	var began time.Time // start of the last round of reads, which takes seconds for a large object
-	took := Until(t, "all replicas of "+object+" are equal", func() bool {
+	took := testenv.Until(t, "all replicas of "+object+" are equal", func() bool {
 		last, began = nil, time.Now()
 		for _, m := range c.Members {
 			last = append(last, c.Digest(m, object))

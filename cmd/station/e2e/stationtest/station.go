@@ -277,38 +277,6 @@ func Exited(pid int) bool {
 	return err != nil || strings.HasPrefix(strings.TrimSpace(string(out)), "Z")
 }
 
-// Until polls ok until it returns true, and returns how long that took. It fails the test after Patience.
-func Until(t *testing.T, what string, ok func() bool) time.Duration {
-	t.Helper()
-	began := time.Now()
-	for !ok() {
-		if time.Since(began) > Patience {
-			t.Fatalf("timed out after %v waiting until: %s", Patience, what)
-		}
-		Backoff(began)
-	}
-	return time.Since(began)
-}
-
-// Eventually calls try until it succeeds. After Patience, it fails the test with try's last error.
-func Eventually(t *testing.T, what string, try func() error) {
-	t.Helper()
-	for began := time.Now(); ; Backoff(began) {
-		err := try()
-		if err == nil {
-			return
-		}
-		if time.Since(began) > Patience {
-			t.Fatalf("timed out after %v waiting until: %s: %v", Patience, what, err)
-		}
-	}
-}
-
-// Backoff sleeps for an eighth of the time since the wait began, so that polling does not slow the station down.
-func Backoff(since time.Time) {
-	time.Sleep(min(max(time.Since(since)/8, 2*time.Millisecond), 100*time.Millisecond))
-}
-
 // Within logs a duration, and fails the test if Strict is set and the duration exceeds limit.
 func Within(t *testing.T, what string, took, limit time.Duration) {
 	t.Helper()

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // AccountScript transfers money by message. Transfers are numbered per receiver, so a receiver notices a lost, repeated or reordered one.
@@ -66,7 +68,7 @@ func (b *Bank) Transfer(t *testing.T, random *rand.Rand, from []string) (stop fu
 func (b *Bank) AwaitTransfers(t *testing.T, n int) {
 	t.Helper()
 	want := b.Acknowledged.Load() + int64(n)
-	Until(t, "more transfers are made", func() bool { return b.Acknowledged.Load() >= want })
+	testenv.Until(t, "more transfers are made", func() bool { return b.Acknowledged.Load() >= want })
 }
 
 // Totals holds sums over all accounts.
@@ -90,7 +92,7 @@ func (b *Bank) Audit(t *testing.T) (sum Totals) {
 	t.Helper()
 	for done := false; !done; {
 		before := sum.Applied
-		Until(t, "more transfers arrive", func() bool {
+		testenv.Until(t, "more transfers arrive", func() bool {
 			now, ok := b.totals()
 			if ok {
 				sum, done = now, now.Applied >= now.Sent

@@ -17,6 +17,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -103,7 +104,7 @@ func (s station) want(lines, text string) {
 // await reruns shell commands until their output contains text.
 func (s station) await(lines, text string) {
 	s.T.Helper()
-	stationtest.Until(s.T, lines+" prints "+text, func() bool { return strings.Contains(s.run(lines+" || true"), text) })
+	testenv.Until(s.T, lines+" prints "+text, func() bool { return strings.Contains(s.run(lines+" || true"), text) })
 }
 
 // visit sends a request to the public listener.
@@ -236,7 +237,7 @@ func TestBackupScheduleAfterTakeover(t *testing.T) {
 	folder := t.TempDir()
 	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n  min_free = \"1MiB\"\n}\n", folder)
 	s := launch(t, settings, scripts)
-	stationtest.Until(t, "the first backup is verified", func() bool {
+	testenv.Until(t, "the first backup is verified", func() bool {
 		return strings.Contains(string(s.Fetch(http.MethodGet, "/api/backups/status", nil, http.StatusOK)), "verified_at")
 	})
 	s.Shutdown()
@@ -255,7 +256,7 @@ func TestErasure(t *testing.T) {
 	}
 	awaitGone := func(text string) {
 		t.Helper()
-		stationtest.Until(t, "no row contains "+text, func() bool { return rowsWith(text) == 0 })
+		testenv.Until(t, "no row contains "+text, func() bool { return rowsWith(text) == 0 })
 	}
 	s := launch(t, stationtest.PostgresConfig(url), scripts)
 	s.run(`

@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -445,7 +444,7 @@ func readResult(t *testing.T, r *http.Response) string {
 
 // get returns the page's result, and the headers that do not depend on the time or the station.
 func (g *page) get(o *target) (result, header string) {
-	stationtest.Until(o.t, g.url+" is available", func() bool {
+	testenv.Until(o.t, g.url+" is available", func() bool {
 		r, err := g.open(o, "application/json") //nolint:bodyclose // readResult closes it
 		if err != nil {
 			o.t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMain(m *testing.M) { stationtest.Main(m) }
@@ -74,7 +75,7 @@ func (o *target) request(method, path string, body any) (r stationtest.Response)
 	if o.secret != "" {
 		header["Authorization"] = "Bearer " + o.secret
 	}
-	stationtest.Until(o.t, "the migration has stopped", func() bool {
+	testenv.Until(o.t, "the migration has stopped", func() bool {
 		r = stationtest.Send(o.t, o.client, method, o.url+path, text, header)
 		return errorCode(r) != "migrating"
 	})
@@ -154,7 +155,7 @@ func (o *target) awaitLive(code string) {
 		return
 	}
 	for _, m := range o.cluster.Running() {
-		stationtest.Until(o.t, m.ID+" runs the new version", func() bool {
+		testenv.Until(o.t, m.ID+" runs the new version", func() bool {
 			live, _ := o.cluster.Source(m, o.object)
 			return live == code
 		})

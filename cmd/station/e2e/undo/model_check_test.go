@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // check compares the station with the model and records the current moment as a possible target time.
@@ -49,7 +50,7 @@ func (m *model) awaitBackgroundWork() {
 	time.Sleep(time.Until(m.expired))
 	m.migrate()
 	var list apitypes.MigrationList
-	stationtest.Until(m.t, "the migrations have reached "+encode(m.batches), func() bool {
+	testenv.Until(m.t, "the migrations have reached "+encode(m.batches), func() bool {
 		m.api(http.MethodGet, "/migrations", nil, &list)
 		return !slices.ContainsFunc(list.Migrations, func(s apitypes.Migration) bool {
 			return s.State == "pending" || s.State == "running" || s.State == "failed" && s.Batches < m.batches[s.Name]

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // This file contains the operations on the whole station.
@@ -185,7 +185,7 @@ func (m *model) interruptRestore() {
 	m.startAgain()
 
 	var page struct{ State values }
-	stationtest.Until(m.t, "the object is back", func() bool {
+	testenv.Until(m.t, "the object is back", func() bool {
 		r := m.request(http.MethodGet, m.path("/state"), nil)
 		return r.Status == http.StatusOK && json.Unmarshal([]byte(r.Body), &page) == nil
 	})

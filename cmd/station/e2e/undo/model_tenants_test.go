@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // This file applies the model to tenants and their mounted instances. The model predicts every refusal, so a station cannot pass by
@@ -151,7 +152,7 @@ func runTenants(m *model) {
 		}
 	}
 	hits := cacheHits(s.target)
-	stationtest.Until(s.t, "visitors get cached responses", func() bool {
+	testenv.Until(s.t, "visitors get cached responses", func() bool {
 		clear(s.verified)
 		s.checkAll()
 		return cacheHits(s.target) > hits
@@ -262,7 +263,7 @@ func (s *saas) deleteTenants(script string, release bool) {
 
 // changeCode is like on, but first waits for the script's background update, during which a refusal has another error code.
 func (s *saas) changeCode(script string, run func(*model)) {
-	stationtest.Until(s.t, "the instances of "+script+" are up to date", func() bool {
+	testenv.Until(s.t, "the instances of "+script+" are up to date", func() bool {
 		var status struct{ Instances apitypes.InstancesStatus }
 		s.send(http.MethodGet, "/api/objects/"+script+"/status", nil, &status)
 		return !status.Instances.Updating && status.Instances.Failed == 0
@@ -381,7 +382,7 @@ func (s *saas) checkList(script string) {
 	s.equal("instances", ids, s.list(script+":"))
 	if script != "room" {
 		s.object = script
-		stationtest.Until(s.t, "the index of "+script+" is "+encode(index), func() bool { return reflect.DeepEqual(s.state(), index) })
+		testenv.Until(s.t, "the index of "+script+" is "+encode(index), func() bool { return reflect.DeepEqual(s.state(), index) })
 	}
 }
 

@@ -49,7 +49,7 @@ func TestSuccessorFinishesRestore(t *testing.T) {
 
 	s = launch(t, t.TempDir(), shared.flags...)
 	o.url = s.URL
-	stationtest.Until(t, "the object is back", func() bool { return o.request(http.MethodGet, o.path(""), nil).Status == http.StatusOK })
+	testenv.Until(t, "the object is back", func() bool { return o.request(http.MethodGet, o.path(""), nil).Status == http.StatusOK })
 	o.call(http.MethodPost, nil, nil)
 	if got := o.state()["members"]; got != 2.0 {
 		t.Errorf("got %v members, want the one in the backup and a new one", got)

@@ -47,7 +47,7 @@ func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, ob
 
 // awaitHome waits until a change that is sent to the first station reaches the object.
 func awaitHome(t *testing.T, c *stationtest.Cluster, object string) {
-	stationtest.Until(t, object+" accepts changes", func() bool {
+	testenv.Until(t, object+" accepts changes", func() bool {
 		r := c.Request(http.MethodDelete, c.Members[0], "/api/objects/"+object+"/state?key=none", "")
 		return strings.Contains(r.Body, "no_such_key")
 	})
@@ -88,7 +88,7 @@ func TestLargeUndoInCluster(t *testing.T) {
 	c.undoUnderLoad()
 	want := cluster.Digest(home, "club")
 	for _, replica := range cluster.Members {
-		stationtest.Until(t, replica.ID+" has caught up", func() bool { return cluster.Digest(replica, "club") == want })
+		testenv.Until(t, replica.ID+" has caught up", func() bool { return cluster.Digest(replica, "club") == want })
 	}
 	failOver(t, cluster, home, "club")
 	if n := c.damaged(); n != 0 {

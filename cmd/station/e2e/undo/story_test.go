@@ -77,7 +77,7 @@ func (c *club) signUp(from, to int) {
 func (c *club) damage() {
 	c.save(fmt.Sprintf(clubScript, c.notes, "tostring(member.mail)"))
 	c.call(http.MethodPut, values{"members": c.members}, nil)
-	stationtest.Until(c.t, "the job has finished", func() bool { return c.member(c.members)["email"] == "nil" })
+	testenv.Until(c.t, "the job has finished", func() bool { return c.member(c.members)["email"] == "nil" })
 }
 
 func (c *club) rollBack() {

@@ -268,7 +268,7 @@ func TestMigrations(t *testing.T) {
 		[]sources.Migration{{Name: "to_cents", Batches: 1, Finished: true, KeysChanged: 1}})
 	want(t, "price after the dry run", s.get("a"), 2)
 	s.deploy(working)
-	until(t, "the migration has run", func() bool { return s.get("a") == "201" })
+	testenv.Until(t, "the migration has run", func() bool { return s.get("a") == "201" })
 	want(t, "pending migrations", s.plan(working).Items[0].Migrations, "[]")
 
 	want(t, "past migrations", s.plan(deploy.Request{Rollback: true}).Items[0].PastMigrations, "[to_cents]")
@@ -287,10 +287,10 @@ func TestUndoOfFailedMigration(t *testing.T) {
 	r.PlanID = s.plan(r).ID
 	s.get("a") // the data changes after the dry run
 	s.deploy(r)
-	until(t, "the migration has failed", func() bool { return s.get("a") == "migration_failed" })
+	testenv.Until(t, "the migration has failed", func() bool { return s.get("a") == "migration_failed" })
 	s.refuse(deploy.Request{Files: r.Files}, "checks_failed")
 	s.deploy(deploy.Request{Rollback: true})
-	until(t, "the object works again", func() bool { return s.get("a") == "2" })
+	testenv.Until(t, "the object works again", func() bool { return s.get("a") == "2" })
 }
 
 // TestRedeployAfterUndo checks that an embedded file left in the scripts folder by a rollback does not interfere with the next deployment.

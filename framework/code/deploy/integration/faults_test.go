@@ -43,7 +43,7 @@ func (s *station) wantOneRelease() (isNew bool) {
 	}
 	want(t, "unfinished", list[0].Unfinished, false)
 	want(t, "responses", s.get("a", "relinked", "b", "c", "in_folder", "gone"), responses)
-	until(t, "the files match the release", func() bool {
+	testenv.Until(t, "the files match the release", func() bool {
 		return len(s.Sources.Errors.All()) == 0 && fmt.Sprint(s.folder()) == fmt.Sprint(release)
 	})
 	for _, c := range list[0].Changes {
@@ -155,6 +155,6 @@ func TestUnfinishedDeployment(t *testing.T) {
 	wantCode(t, err, "deployment_unfinished")
 
 	s.before.Store(nil)
-	until(t, "the deployment is finished", func() bool { return len(s.Deploy.HealthReasons(t.Context())) == 0 })
+	testenv.Until(t, "the deployment is finished", func() bool { return len(s.Deploy.HealthReasons(t.Context())) == 0 })
 	want(t, "the new release is live", s.wantOneRelease(), true)
 }

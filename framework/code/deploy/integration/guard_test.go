@@ -133,7 +133,7 @@ func (a *attempt) editFile(force, stopped bool) error {
 	if stopped {
 		a.start()
 	}
-	until(a.t, "the file is refused", func() bool { return problem().Kind == sources.Refused })
+	testenv.Until(a.t, "the file is refused", func() bool { return problem().Kind == sources.Refused })
 	message, command, _ := strings.Cut(problem().Message, ": station ")
 	want(a.t, "offers a command", strings.HasSuffix(command, " --force"), a.forcible)
 	return errs.New(errs.Source, a.code, "%s", message)

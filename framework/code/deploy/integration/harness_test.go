@@ -117,16 +117,6 @@ func want(t *testing.T, what string, got, want any) {
 	}
 }
 
-// until waits for a condition.
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for began := time.Now(); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Since(began) > time.Minute {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 func (s *station) plan(r deploy.Request) *deploy.Plan {
 	s.t.Helper()
 	p, err := s.Deploy.Plan(s.t.Context(), r)

@@ -325,7 +325,9 @@ func TestReplacedFolder(t *testing.T) {
 	w := watch(t, func(f *Folder) { f.pause = 10 * time.Millisecond }, "a.lua", "b.lua")
 	staged := w.dir + ".old"
 	w.must(os.Rename(w.dir, staged))
-	until(t, "the missing folder is logged", func() bool { return strings.Contains(w.log.String(), "cannot read the scripts folder") })
+	testenv.Until(t, "the missing folder is logged", func() bool {
+		return strings.Contains(w.log.String(), "cannot read the scripts folder")
+	})
 	time.Sleep(2 * Quiet)
 	if all := w.reported("a.lua"); len(all) > 0 {
 		t.Errorf("without the folder a.lua was reported as %q", all)
@@ -404,22 +406,13 @@ func TestAgain(t *testing.T) {
 	w := watch(t, nil, "a.lua")
 	for n := 1; n <= 3; n++ {
 		w.folder.Again("a.lua", time.Millisecond)
-		until(t, "a.lua is reported again", func() bool { return len(w.reported("a.lua")) == n })
+		testenv.Until(t, "a.lua is reported again", func() bool { return len(w.reported("a.lua")) == n })
 	}
 	w.write("a.lua", "changed")
 	if _, err := w.folder.Read("a.lua"); !errors.Is(err, ErrChanging) {
 		t.Errorf("Read of a file that was just written: got %v, want ErrChanging", err)
 	}
 	w.expect("a.lua", "changed")
-}
-
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
 }
 
 // BenchmarkScan measures the periodic scan of all files.

@@ -73,7 +73,7 @@ func (b *Station) openRegistry(log *slog.Logger) (r *registry.Registry, leave fu
 func (b *Station) Has(objects ...id.Object) {
 	b.T.Helper()
 	for _, object := range objects {
-		b.Until(string(object)+" is up to date", func() bool {
+		testenv.Until(b.T, string(object)+" is up to date", func() bool {
 			s, _ := b.Lookup(object)
 			return s.Version > 0 && !b.Behind(object)
 		})

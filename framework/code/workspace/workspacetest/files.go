@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // UseFolder stops the station and gives it a new scripts folder that contains only the given files.
@@ -31,7 +32,7 @@ func (b *Station) HasFile(name string) bool {
 // AwaitNoFile waits until a file is gone.
 func (b *Station) AwaitNoFile(name string) {
 	b.T.Helper()
-	b.Until(name+" is gone", func() bool { return !b.HasFile(name) })
+	testenv.Until(b.T, name+" is gone", func() bool { return !b.HasFile(name) })
 }
 
 // Path returns the full path of a file in the scripts folder.

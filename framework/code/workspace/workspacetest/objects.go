@@ -34,14 +34,12 @@ func (b *Station) Get(object id.Object) string {
 // Expect waits until a GET request to an object returns want, and returns how long that took.
 func (b *Station) Expect(object id.Object, want string) time.Duration {
 	b.T.Helper()
-	began := time.Now()
-	for got := b.Get(object); got != want; got = b.Get(object) {
-		if time.Since(began) > testenv.Patience {
-			b.T.Fatalf("GET %s = %q, want %q\n%s", object, got, want, b.Output)
+	return testenv.Eventually(b.T, fmt.Sprintf("GET %s returns %q", object, want), func() error {
+		if got := b.Get(object); got != want {
+			return fmt.Errorf("got %q", got)
 		}
-		time.Sleep(time.Millisecond)
-	}
-	return time.Since(began)
+		return nil
+	})
 }
 
 // Versions returns the sources of an object's versions, oldest first. The version numbers must be consecutive.
@@ -65,7 +63,7 @@ func (b *Station) Versions(object id.Object) []string {
 func (b *Station) WantVersions(object id.Object, want ...string) {
 	b.T.Helper()
 	if d := cmp.Diff(want, b.Versions(object)); d != "" {
-		b.T.Errorf("versions of %s (-want +got):\n%s\n%s", object, d, b.Output)
+		b.T.Errorf("versions of %s (-want +got):\n%s", object, d)
 	}
 }
 
@@ -126,7 +124,7 @@ func (b *Station) WantIncarnation(object id.Object, first uint64, want ...string
 		texts = append(texts, string(v.Text))
 	}
 	if d := cmp.Diff(want, texts); d != "" {
-		b.T.Errorf("versions of %s starting at %d (-want +got):\n%s\n%s", object, first, d, b.Output)
+		b.T.Errorf("versions of %s starting at %d (-want +got):\n%s", object, first, d)
 	}
 }
 
@@ -134,7 +132,7 @@ func (b *Station) WantIncarnation(object id.Object, first uint64, want ...string
 func (b *Station) WantServed(object id.Object, want string) {
 	b.T.Helper()
 	if got := b.Get(object); got != want {
-		b.T.Errorf("GET %s = %q, want %q\n%s", object, got, want, b.Output)
+		b.T.Errorf("GET %s = %q, want %q", object, got, want)
 	}
 }
 
@@ -157,14 +155,17 @@ func (b *Station) WatchFor(object id.Object, allowed ...string) (end func()) {
 func (b *Station) WantSite(name string, want id.Object) {
 	b.T.Helper()
 	if got, err := b.Sites.Site(b.T.Context(), name); got != want || err != nil {
-		b.T.Errorf("Site(%s) = %q, %v; want %q\n%s", name, got, err, want, b.Output)
+		b.T.Errorf("Site(%s) = %q, %v; want %q", name, got, err, want)
 	}
 }
 
 // AwaitSite waits until an object serves a host name. A new version starts serving calls slightly before it is listed.
 func (b *Station) AwaitSite(name string, want id.Object) {
 	b.T.Helper()
-	b.Until(name+" is "+string(want), func() bool { got, err := b.Sites.Site(b.T.Context(), name); return got == want && err == nil })
+	testenv.Until(b.T, name+" is "+string(want), func() bool {
+		got, err := b.Sites.Site(b.T.Context(), name)
+		return got == want && err == nil
+	})
 }
 
 // Export returns an object's archive.

@@ -72,6 +72,11 @@ func Prepare(t *testing.T, files ...string) *Station {
 		KernelLimits: QuickLimits(), ScriptLimits: luahost.DefaultLimits(), Crash: func() {},
 	}
 	b.Memory.OnCommit, b.Memory.AfterCommit = hooked(&b.Before), hooked(&b.After)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("the log of %s:\n%s", b.ID, b.Output)
+		}
+	})
 	b.UseFolder(files...)
 	return b
 }
@@ -182,16 +187,6 @@ func (b *Station) Must(err error) {
 	b.T.Helper()
 	if err != nil {
 		b.T.Fatal(err)
-	}
-}
-
-// Until waits until ok returns true.
-func (b *Station) Until(what string, ok func() bool) {
-	b.T.Helper()
-	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			b.T.Fatalf("timed out waiting until %s\n%s", what, b.Output)
-		}
 	}
 }
 
