@@ -1,12 +1,10 @@
 // Package docsite provides the documentation that ships in the binary: its table of contents, topic lookup, search and HTML rendering.
 // It backs "station docs" and the pages under /console/docs/.
 //
-// The pages' sources are in the module's docs folder, whose README.md is the table of contents. Go can embed only files inside a
-// package, so "make docs" packs them into pages.txtar, and a test fails if that archive is out of date.
+// The pages' sources are in the module's docs folder, whose README.md is the table of contents.
 package docsite
 
 import (
-	_ "embed"
 	"fmt"
 	"io/fs"
 	"path"
@@ -15,11 +13,8 @@ import (
 	"strings"
 	"sync"
 
-	"golang.org/x/tools/txtar"
+	"github.com/dbbasic/station/docs"
 )
-
-//go:embed pages.txtar
-var archive string
 
 // indexFile is the name of the page that represents a folder.
 const indexFile = "README.md"
@@ -51,13 +46,7 @@ type Page struct {
 }
 
 // Bundled returns the documentation embedded in the binary.
-var Bundled = sync.OnceValues(func() (*Site, error) {
-	files, err := txtar.FS(txtar.Parse([]byte(archive)))
-	if err != nil {
-		return nil, fmt.Errorf("opening the embedded documentation: %w", err)
-	}
-	return Load(files)
-})
+var Bundled = sync.OnceValues(func() (*Site, error) { return Load(docs.Files) })
 
 var (
 	// contentsEntry matches a line of the table of contents: "- [Title](file.md): Summary".

@@ -56,7 +56,7 @@ func trackSources() error {
 	if _, err := os.Stat(filepath.Join(Root, "go.mod")); err != nil {
 		return err
 	}
-	for _, dir := range []string{"cmd", "framework", "plugins", "scripts", "sdk"} {
+	for _, dir := range []string{"cmd", "docs", "framework", "plugins", "scripts", "sdk"} {
 		err := filepath.WalkDir(filepath.Join(Root, dir), func(_ string, entry fs.DirEntry, err error) error {
 			if err == nil && (entry.Name() == "node_modules" || entry.Name() == "testdata") {
 				return filepath.SkipDir

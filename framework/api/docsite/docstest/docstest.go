@@ -45,11 +45,11 @@ func Section(t testing.TB, page, name, markdown string) {
 	if !found {
 		t.Fatalf("%s needs the lines %q and %q", page, start, end)
 	}
-	File(t, page, before+start+"\n"+strings.TrimSpace(markdown)+"\n\n"+end+after)
+	checkFile(t, page, before+start+"\n"+strings.TrimSpace(markdown)+"\n\n"+end+after)
 }
 
-// File checks that a generated file contains want. name is relative to the module's root.
-func File(t testing.TB, name, want string) {
+// checkFile checks that a generated file contains want. name is relative to the module's root.
+func checkFile(t testing.TB, name, want string) {
 	t.Helper()
 	path := filepath.Join(Root(t), name)
 	if *update {
