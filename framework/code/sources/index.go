@@ -10,10 +10,9 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/tidwall/btree"
-
 	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/code/sites"
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/changefeed"
@@ -27,7 +26,7 @@ type Index struct {
 	changes *changefeed.Feed
 
 	mu  sync.RWMutex
-	all btree.Map[id.Object, Served]
+	all sorted.Map[id.Object, Served]
 }
 
 // Served is an object in service, or a module.

@@ -20,6 +20,7 @@ import (
 	"github.com/dbbasic/station/framework/code/sources/scripttest"
 	"github.com/dbbasic/station/framework/internal/reserved"
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -122,7 +123,7 @@ func New(o Options) *Manager {
 	}
 	m := &Manager{
 		Options: o,
-		Index:   &Index{changes: o.Changes},
+		Index:   &Index{changes: o.Changes, all: sorted.NewMap[id.Object, Served]()},
 		catalog: catalog{table: o.Catalog, registry: o.Registry},
 		modules: modules{newest: luahost.Modules{}, versions: map[id.Object]storage.Use{}},
 	}

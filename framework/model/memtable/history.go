@@ -5,8 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/tidwall/btree"
-
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/hlc"
 )
@@ -14,7 +13,7 @@ import (
 // historyIndex tracks the keys in the keyspace.History range, which package history reads and writes. History keys are stored with all
 // other keys but count toward a separate size limit.
 type historyIndex struct {
-	byTime *btree.BTreeG[timedKey] // the keys that end in a time; nil until there is one
+	byTime sorted.Tree[timedKey] // the keys that end in a time; nil until there is one
 	keys   int
 	bytes  int64
 }
@@ -40,9 +39,9 @@ func (h *historyIndex) count(key string, value []byte, sign int) {
 	}
 }
 
-func (h *historyIndex) tree() *btree.BTreeG[timedKey] {
+func (h *historyIndex) tree() sorted.Tree[timedKey] {
 	if h.byTime == nil {
-		h.byTime = btree.NewBTreeGOptions(timedKey.before, btree.Options{NoLocks: true})
+		h.byTime = sorted.NewTree(timedKey.before)
 	}
 	return h.byTime
 }

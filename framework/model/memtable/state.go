@@ -5,8 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidwall/btree"
-
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -43,7 +42,7 @@ func (Item) Exempt() bool { return false }
 // The methods promoted from Table see all keys, including reserved and expired ones. Methods that take the current time omit expired keys.
 type State struct {
 	Table[Item]
-	expiries *btree.BTreeG[timedKey] // nil if no key has ever had an expiration time
+	expiries sorted.Tree[timedKey] // nil if no key has ever had an expiration time
 	cache    query.Cache
 	history  historyIndex
 

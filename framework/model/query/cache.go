@@ -7,8 +7,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"github.com/tidwall/btree"
-
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/model/keyspace"
 )
 
@@ -28,7 +27,7 @@ type Source func(from, to string, yield func(r Row, expires int64))
 // Cache holds the blocks of one version of a state. The blocks do not overlap, but there may be gaps between them. The zero value
 // is an empty cache. A Cache is not safe for concurrent use, but its copies and the Rows that it returns are independent of it.
 type Cache struct {
-	blocks btree.Map[string, *block] // by the block's upper bound
+	blocks sorted.Map[string, *block] // by the block's upper bound; nil until the first query
 
 	changes  *atomic.Uint64 // incremented whenever a block is added or gains a column; shared with copies
 	size     int            // the result of Size
@@ -44,7 +43,9 @@ func (c *Cache) Copy() Cache {
 		c.missed = new(atomic.Pointer[string])
 	}
 	snapshot := *c
-	snapshot.blocks = *c.blocks.Copy()
+	if c.blocks != nil {
+		snapshot.blocks = c.blocks.Copy()
+	}
 	return snapshot
 }
 
@@ -59,6 +60,9 @@ func (c *Cache) Missed() (prefix *string) {
 
 // Invalidate drops the block that covers a key. Call it whenever the key's value or expiration time changes.
 func (c *Cache) Invalidate(key string) {
+	if c.blocks == nil {
+		return
+	}
 	var covering *block
 	c.blocks.Ascend(key, func(to string, b *block) bool {
 		if b.from <= key && key < to {
@@ -98,7 +102,7 @@ type Rows struct {
 // to fill the gaps that overlap the prefix, and it does not parse any values.
 func (c *Cache) Rows(prefix string, now int64, source Source) Rows {
 	if c.changes == nil {
-		c.changes = new(atomic.Uint64)
+		c.changes, c.blocks = new(atomic.Uint64), sorted.NewMap[string, *block]()
 	}
 	rows := Rows{prefix: prefix}
 	end := prefix + keyspace.Infinity

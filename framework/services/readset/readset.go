@@ -6,8 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tidwall/btree"
-
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -115,7 +114,7 @@ func changedNames(c *storage.Commit) (names []string) {
 
 // index is an inverted index from reads to the sets that contain them.
 type index struct {
-	readers *btree.BTreeG[reader]
+	readers sorted.Tree[reader]
 	lengths []int // of the prefixes that have been added
 }
 
@@ -125,7 +124,7 @@ type reader struct {
 }
 
 func newIndex() *index {
-	return &index{readers: btree.NewBTreeGOptions(func(a, b reader) bool {
+	return &index{readers: sorted.NewTree(func(a, b reader) bool {
 		switch {
 		case a.prefix != b.prefix:
 			return a.prefix
@@ -133,7 +132,7 @@ func newIndex() *index {
 			return a.name < b.name
 		}
 		return b.set != nil && (a.set == nil || a.set.number < b.set.number)
-	}, btree.Options{NoLocks: true})}
+	})}
 }
 
 // hold keeps a set in the index until release is called.

@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/tidwall/btree"
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/internal/wiring"
 	"github.com/dbbasic/station/framework/kernel"
@@ -48,12 +48,6 @@ const (
 	horizon = 20 * time.Minute
 )
 
-// Store is the part of storage that a Scheduler reads.
-type Store interface {
-	Due(ctx context.Context, q storage.DueQuery) ([]storage.ObjectInfo, error)
-	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
-}
-
 // Options configures a Scheduler. All fields are optional.
 type Options struct {
 	// Owns limits the alarms to the objects for which it returns true. Call Moved when its results have changed.
@@ -74,7 +68,10 @@ type Options struct {
 // All fields are required.
 type Dependencies struct {
 	Queue
-	Store Store
+	Store interface {
+		Due(ctx context.Context, q storage.DueQuery) ([]storage.ObjectInfo, error)
+		ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
+	}
 	// IsHome reports whether this station currently runs an object's jobs.
 	IsHome func(object id.Object) bool
 	// MaintainInstance does an instance's due work other than jobs, and reports whether there was any.
@@ -91,7 +88,7 @@ type Scheduler struct {
 
 	mu         sync.Mutex
 	objects    map[id.Object]*alarm // objects that have a due time
-	order      *btree.BTreeG[*alarm]
+	order      sorted.Tree[*alarm]
 	changed    chan struct{} // signaled when an alarm changes
 	relist     chan struct{} // signaled by Moved
 	running    sync.WaitGroup
@@ -140,7 +137,7 @@ func New(o Options) *Scheduler {
 	s := &Scheduler{
 		Options:  o,
 		objects:  map[id.Object]*alarm{},
-		order:    btree.NewBTreeG(earlier),
+		order:    sorted.NewTree(earlier),
 		changed:  make(chan struct{}, 1),
 		relist:   make(chan struct{}, 1),
 		runs:     newRuns(),

@@ -5,8 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/tidwall/btree"
-
+	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -19,7 +18,7 @@ import (
 // scripts holds the scripts that the tests of one Run share.
 type scripts struct {
 	Options
-	names  btree.Set[id.Object]
+	names  sorted.Map[id.Object, struct{}]
 	tested *script
 
 	mu     sync.Mutex
@@ -36,11 +35,11 @@ type script struct {
 }
 
 func newScripts(load func() (*luahost.VM, error), o Options) *scripts {
-	all := &scripts{Options: o, used: map[id.Object]*script{}}
+	all := &scripts{Options: o, used: map[id.Object]*script{}, names: sorted.NewMap[id.Object, struct{}]()}
 	for name := range o.Others {
-		all.names.Insert(name)
+		all.names.Set(name, struct{}{})
 	}
-	all.names.Insert(o.Object)
+	all.names.Set(o.Object, struct{}{})
 	all.tested = all.add(o.Object, o.Version, load)
 	return all
 }
