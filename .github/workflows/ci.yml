@@ -11,8 +11,13 @@ permissions:
 
 jobs:
   check:
+    name: ${{ matrix.stage }}
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: [quick, slow, external, browser, race]
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 45
     # .ci/run installs Debian packages, and some tests create mount and network namespaces.
     container:
       image: golang:1.26-bookworm
@@ -22,16 +27,18 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: goreleaser/goreleaser-action@v6
+      - uses: actions/cache@v4
         with:
-          version: v2.11.2
-          install-only: true
-      - run: go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
-      - name: Install micromamba, with which .ci/run installs restic and rclone
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+          key: go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools.sum') }}
+      - name: Install micromamba, with which .ci/run installs goreleaser, actionlint, restic and rclone
+        if: matrix.stage == 'external'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}
 
   image:
     runs-on: ubuntu-latest

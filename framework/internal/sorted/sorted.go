@@ -2,6 +2,8 @@
 //
 // The compiler generates all methods of a generic type again in every package that can reach the type, even through unexported fields. A
 // B-tree has more than 100 of them. Use these interfaces in any struct that another package can reach.
+//
+// A callback that is passed through an interface escapes to the heap, so measure before hiding a tree that every call iterates over.
 package sorted
 
 import (

@@ -77,7 +77,7 @@ func TestRelease(t *testing.T) {
 }
 
 // buildRelease runs goreleaser and returns the output folder. Except in soak runs, it saves time by building only for the host platform and
-// with the host's cgo setting, which lets the build reuse the Go build cache.
+// with the flags of a plain "go build", which lets the build reuse the Go build cache.
 func buildRelease(t *testing.T, host string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -85,7 +85,7 @@ func buildRelease(t *testing.T, host string) string {
 	settings := readFile(t, filepath.Join(stationtest.Root, ".goreleaser.yaml"))
 	if !testenv.Soak {
 		settings = regexp.MustCompile(`targets: .*`).ReplaceAllString(settings, "targets: ["+host+"]")
-		settings = strings.Replace(settings, "env: [CGO_ENABLED=0]", "", 1)
+		settings = strings.NewReplacer("env: [CGO_ENABLED=0]", "", "flags: [-trimpath]", "").Replace(settings)
 	}
 	if err := stationtest.WriteNew(file, settings+fmt.Sprintf("dist: %q\n", dist)); err != nil {
 		t.Fatal(err)
