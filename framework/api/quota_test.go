@@ -17,6 +17,7 @@ import (
 
 const transfers = `object.access = "public"
 function GET(request)
+  crypto.uuid() -- prevents caching, so that each request has a response of its own
   if request.file then return files.response(request.file) end
   if request.refuse then fail(400, { ("x"):rep(1e5) }) end
   return ("x"):rep(tonumber(request.size or 1))

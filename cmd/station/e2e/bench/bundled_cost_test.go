@@ -93,7 +93,7 @@ func TestCostWithManyKeys(t *testing.T) {
 	queries := map[string]string{"a user": "?user_id=user000100", "the first page": "", "the second page": "?after=user000100"}
 	for what, query := range queries {
 		compareCost(s, what, maxCostRatio, func(large bool, _ int) {
-			a := s.CallBundled(c, "GET", objects[large], uniquePath(query), nil)
+			a := s.CallBundled(c, "GET", objects[large], stationtest.Uncached(query), nil)
 			if a.Status != "ok" || !strings.Contains(a.Body, `"name":"Ada"`) {
 				t.Fatalf("%s%s: %d %s", objects[large], query, a.Code, a.Body)
 			}

@@ -67,7 +67,7 @@ func TestLatencyWithBusyJobs(t *testing.T) {
 				if measured == &busy {
 					all("PUT")
 				}
-				o, err := drive(t, s.URL, only("/objects/hello", connections), time.Second)
+				o, err := drive(t, s.URL, uncached("/objects/hello", connections), time.Second)
 				if err != nil {
 					t.Fatal(err)
 				}

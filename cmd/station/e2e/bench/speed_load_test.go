@@ -19,7 +19,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,24 +53,13 @@ func uncached(path string, connections int) traffic {
 	return w
 }
 
-var uniquePaths atomic.Int64
-
-// uniquePath appends a query parameter with a new value, so that the station has no cached response for the result.
-func uniquePath(path string) string {
-	separator := "?"
-	if strings.Contains(path, "?") {
-		separator = "&"
-	}
-	return fmt.Sprint(path, separator, "unique=", uniquePaths.Add(1))
-}
-
 func (w traffic) at(i int) request {
 	r := w.requests[0]
 	if w.order != nil {
 		r = w.requests[w.order[i%len(w.order)]]
 	}
 	if w.unique {
-		r.path = uniquePath(r.path)
+		r.path = stationtest.Uncached(r.path)
 	}
 	return r
 }
@@ -110,7 +98,7 @@ func generatorName(d time.Duration) string {
 }
 
 // wrkScript sends the requests in order and prints the results on one line. For unique URLs, it appends a serial number to the
-// parameter from uniquePath, which differs from run to run.
+// parameter from stationtest.Uncached, which differs from run to run.
 const wrkScript = `
 local all, order, at = {}, {}, 0
 local threads = 0
@@ -148,7 +136,7 @@ func driveWrk(t *testing.T, url string, w traffic, d time.Duration) (outcome, er
 	headers := fmt.Sprintf(`{ Host = %q, ["Content-Type"] = "application/json" }`, cmp.Or(w.host, strings.TrimPrefix(url, "http://")))
 	for _, r := range w.requests {
 		if w.unique {
-			r.path = uniquePath(r.path)
+			r.path = stationtest.Uncached(r.path)
 		}
 		fmt.Fprintf(&all, "all[#all + 1] = wrk.format(%q, %q, %s, [==[%s]==])\n", r.method, r.path, headers, r.body)
 	}

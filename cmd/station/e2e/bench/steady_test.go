@@ -173,7 +173,7 @@ func (s *endurance) client(rnd *rand.Rand) {
 		case 0, 1:
 			ok = s.count(c, o)
 		case 2:
-			ok = s.get(c, request{http.MethodGet, stationtest.HelloPath, ""}, nil)
+			ok = s.get(c, request{http.MethodGet, stationtest.Uncached(stationtest.HelloPath), ""}, nil)
 		case 3:
 			ok = s.get(c, request{http.MethodGet, "/api" + o.path + "/logs?limit=10", ""}, nil)
 		default:

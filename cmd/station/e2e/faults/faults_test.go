@@ -175,7 +175,8 @@ func hung(b *faultyStation) time.Time {
 		testenv.Until(b.t, "writes are rejected", func() bool { return b.refusals() > refused })
 	}
 	for range 10 {
-		if a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+stationtest.HelloPath); a.Status != http.StatusOK {
+		a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+stationtest.Uncached(stationtest.HelloPath))
+		if a.Status != http.StatusOK {
 			b.t.Errorf("hello while another call hangs: %d %s", a.Status, a.Body)
 		}
 	}

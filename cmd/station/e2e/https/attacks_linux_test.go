@@ -27,6 +27,7 @@ import (
 const targetSite = `object.access = "public"
 object.host = "a.example"
 function GET(request)
+  crypto.uuid() -- prevents caching, so that each request has a response of its own
   if request.events then return events.subscribe("news") end
   if request.file then return files.response("file") end
   return ("x"):rep(tonumber(request.size or 5))

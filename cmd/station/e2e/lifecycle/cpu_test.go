@@ -33,7 +33,7 @@ func TestCPUScaling(t *testing.T) {
 				return
 			case <-time.After(pause):
 			}
-			if a := stationtest.Get(t.Context(), c, s.URL+path); a.Status != http.StatusOK {
+			if a := stationtest.Get(t.Context(), c, s.URL+stationtest.Uncached(path)); a.Status != http.StatusOK {
 				t.Errorf("%s: %d %s", path, a.Status, a.Body)
 				return
 			}

@@ -19,7 +19,10 @@ import (
 )
 
 const exhaustionScript = `object.access = "public"
-function GET(request) return request.file and files.response(request.file) or "Hello" end
+function GET(request)
+  crypto.uuid() -- prevents caching
+  return request.file and files.response(request.file) or "Hello"
+end
 function POST() fail(422, "no", "No.") end
 function PUT(_, call) return { json = call.json ~= nil, form = call.form ~= nil, length = #call.body } end
 `

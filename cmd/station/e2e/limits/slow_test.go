@@ -55,7 +55,10 @@ func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000/s
 func TestSlowConnections(t *testing.T) {
 	work, scripts := stationtest.WorkDir(t)
 	const source = `local long = string.rep("x", 1048576 - 64)
-function GET() return long end`
+function GET()
+  crypto.uuid() -- prevents caching, so that each client has a response of its own
+  return long
+end`
 	if err := os.WriteFile(filepath.Join(scripts, "long.lua"), []byte(source), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +206,7 @@ func round(s *stationtest.Station, c *http.Client, more func() bool) time.Durati
 	var took []time.Duration
 	for start := time.Now(); len(took) < 100 || stationtest.Strict && time.Since(start) < time.Second || more(); {
 		began := time.Now()
-		if a := stationtest.Get(s.T.Context(), c, s.URL+stationtest.HelloPath); a.Status != http.StatusOK {
+		if a := stationtest.Get(s.T.Context(), c, s.URL+stationtest.Uncached(stationtest.HelloPath)); a.Status != http.StatusOK {
 			s.T.Fatalf("hello: %d %s", a.Status, a.Body)
 		}
 		took = append(took, time.Since(began))

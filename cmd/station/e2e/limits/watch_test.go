@@ -41,7 +41,7 @@ func startPulse(s *stationtest.Station) *pulse {
 			case <-time.After(time.Until(due)):
 			}
 			p.running.Go(func() {
-				a := stationtest.Get(context.Background(), c, s.URL+stationtest.HelloPath)
+				a := stationtest.Get(context.Background(), c, s.URL+stationtest.Uncached(stationtest.HelloPath))
 				took := time.Since(due)
 				p.mu.Lock()
 				defer p.mu.Unlock()

@@ -46,7 +46,11 @@ func deployUnderLoad(t *testing.T, urls ...string) {
 			seen := map[string]int{}
 			for turn := i; !stop.Load(); turn++ {
 				object := objects[turn%len(objects)]
-				n, err := call(c, urls[i%len(urls)], object)
+				target := object
+				if i%2 == 0 { // the other clients mostly receive cached responses
+					target = stationtest.Uncached(object)
+				}
+				n, err := call(c, urls[i%len(urls)], target)
 				if err != nil || n < seen[object] {
 					t.Errorf("%s: got release %d after release %d; error: %v", object, n, seen[object], err)
 					return

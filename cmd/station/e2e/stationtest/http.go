@@ -16,6 +16,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -204,4 +205,16 @@ func LoopbackClient() *http.Client {
 		return (&net.Dialer{}).DialContext(ctx, network, "127.0.0.1:"+port)
 	}
 	return &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+}
+
+var uncachedURLs atomic.Int64
+
+// Uncached appends a query parameter with a new value to a URL or path. The station has no cached response for the result, so a request
+// for it runs the script.
+func Uncached(url string) string {
+	separator := "?"
+	if strings.Contains(url, "?") {
+		separator = "&"
+	}
+	return fmt.Sprint(url, separator, "unique=", uncachedURLs.Add(1))
 }

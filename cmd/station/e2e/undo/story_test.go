@@ -23,7 +23,10 @@ local function update(n, change)
   state.set(key(n), member)
 end
 
-function GET() return state.get(key(1)) end
+function GET()
+  crypto.uuid() -- prevents caching
+  return state.get(key(1))
+end
 
 function POST(request)
   for n = request.from, request.to do
