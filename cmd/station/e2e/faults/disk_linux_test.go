@@ -77,6 +77,10 @@ func TestFullDisk(t *testing.T) {
 	testenv.Until(t, "increments succeed again", func() bool {
 		return stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath).Status == http.StatusOK
 	})
+	// If a merge ran while the disk was full, storage is unhealthy until it retries the merge at its next checkpoint, within a minute.
+	for freed := time.Now(); ready().Status != http.StatusOK && time.Since(freed) < time.Minute; {
+		testenv.Backoff(freed)
+	}
 	testenv.Until(t, "the station is ready again", func() bool { return ready().Status == http.StatusOK })
 	got := s.StoredCount()
 	s.Shutdown()
