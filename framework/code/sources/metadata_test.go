@@ -242,8 +242,10 @@ func TestMetadataShowsSourceError(t *testing.T) {
 	b.Save("a.lua", returns("two"))
 	shows("a", nil)
 
-	b.Save("a.lua", returns("edit"))
-	b.Must(b.Put("a", returns("three")))
+	b.Together(func() {
+		b.Save("a.lua", returns("edit"))
+		b.Must(b.Put("a", returns("three")))
+	})
 	shows("a", &sources.SourceError{Kind: sources.Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
 	b.Must(os.Remove(b.Path("a.lua")))
 	shows("a", nil)
@@ -259,9 +261,11 @@ func TestMetadataShowsSourceError(t *testing.T) {
 	b.Save("lib/m.lua", "return 1")
 	shows("lib_m", nil)
 
-	b.Must(os.Remove(b.Path("a.lua")))
-	b.Must(os.Symlink("new.lua", b.Path("a.lua")))
-	b.Must(os.WriteFile(b.Path("new.lua"), []byte(returns("four")), 0o644))
-	b.Must(b.Put("a", returns("five")))
+	b.Together(func() {
+		b.Must(os.Remove(b.Path("a.lua")))
+		b.Must(os.Symlink("new.lua", b.Path("a.lua")))
+		b.Must(os.WriteFile(b.Path("new.lua"), []byte(returns("four")), 0o644))
+		b.Must(b.Put("a", returns("five")))
+	})
 	shows("a", &sources.SourceError{Kind: sources.Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
 }

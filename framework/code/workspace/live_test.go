@@ -198,8 +198,10 @@ func TestConflict(t *testing.T) {
 		t.Helper()
 		testenv.Until(b.T, "the conflict is reported", func() bool { return b.Errors.Of("a").Kind == sources.Conflict })
 	}
-	b.Write("a.lua", returns("edit")) // the watcher has not reported this edit yet
-	b.Must(b.Put("a", returns("two")))
+	b.Together(func() {
+		b.Write("a.lua", returns("edit"))
+		b.Must(b.Put("a", returns("two")))
+	})
 	inConflict()
 	b.Expect("a", "two")
 	if got := b.File("a.lua"); got != returns("edit") {
@@ -222,8 +224,10 @@ func TestConflict(t *testing.T) {
 	})
 	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
 	b.Expect("a", "three")
-	b.Write("a.lua", returns("edit"))
-	b.Must(b.Put("a", returns("four")))
+	b.Together(func() {
+		b.Write("a.lua", returns("edit"))
+		b.Must(b.Put("a", returns("four")))
+	})
 	inConflict()
 	b.Save("a.lua", returns("four"))
 	testenv.Until(b.T, "the conflict is resolved", func() bool { return b.Errors.Of("a").Kind == "" })
@@ -231,8 +235,10 @@ func TestConflict(t *testing.T) {
 	b.Expect("a", "five")
 	b.WantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"), returns("five"))
 
-	b.Write("a.lua", returns("six"))
-	b.Must(b.Put("a", returns("other")))
+	b.Together(func() {
+		b.Write("a.lua", returns("six"))
+		b.Must(b.Put("a", returns("other")))
+	})
 	inConflict()
 	advice := `run "station save a ` + filepath.Join(b.Dir, "a.lua") + `" from the station's working directory`
 	if !strings.Contains(b.Errors.Of("a").Message, advice) {
@@ -469,8 +475,10 @@ func TestFileInTheWay(t *testing.T) {
 	b.WantVersions("link", returns("one"), returns("two"))
 	b.WantVersions("real_a", returns("one"))
 
-	b.Must(os.Remove(b.Path("b.lua")))
-	b.Must(os.Mkdir(b.Path("b.lua"), 0o755)) // immediately, so that the watcher never reports the file as missing
+	b.Together(func() { // so that the watcher never reports the file as missing
+		b.Must(os.Remove(b.Path("b.lua")))
+		b.Must(os.Mkdir(b.Path("b.lua"), 0o755))
+	})
 	b.Must(os.WriteFile(b.Path("b.lua/x.lua"), []byte(returns("x")), 0o644))
 	b.Expect("b.lua_x", "x")
 	testenv.Until(b.T, "the folder is reported", func() bool { return strings.Contains(b.Errors.Of("b").Message, "regular") })
