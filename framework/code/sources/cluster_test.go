@@ -139,7 +139,14 @@ func TestConcurrentClusterSaves(t *testing.T) {
 	for _, b := range s {
 		all.Go(func() {
 			for n := range saves {
-				if err := b.Put("a", returns(string(b.ID)+" "+string(rune('a'+n)))); err != nil {
+				text := returns(string(b.ID) + " " + string(rune('a'+n)))
+				err := b.Put("a", text)
+				// On a busy machine, a station can fall so far behind that it tells the client to try again.
+				for began := time.Now(); errs.Is(err, errs.Unavailable) && time.Since(began) < testenv.Patience; {
+					testenv.Backoff(began)
+					err = b.Put("a", text)
+				}
+				if err != nil {
 					t.Error(err)
 				}
 			}
