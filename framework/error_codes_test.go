@@ -179,6 +179,7 @@ var publicCodes = map[string]map[string]string{
 		"watch_on":        "A station with an explicit watch = true cannot create a Raft cluster. Remove the setting and restart.",
 		"no_lease":        "The station has no lease in its PostgreSQL cluster right now. Try again, or use another station.",
 		"database_behind": "The shared database lacks changes that it had confirmed. Run `station health`.",
+		"station_ahead":   "A starting station remembers changes that the shared database lacks. Run `station health`.",
 		"stopping":        "The station is shutting down. Try again after it has restarted.",
 		"storage_behind":  "Too many changes are waiting to be written to storage. Try again shortly.",
 		"storage_down":    "The storage plugin is down and is being restarted. Try again shortly.",

@@ -24,6 +24,9 @@ func unavailable(err error) error {
 	if server, ok := errors.AsType[*pgconn.PgError](err); ok && strings.Contains(server.Message, leaseLost) {
 		return errLeaseLost()
 	}
+	if ahead, ok := errors.AsType[aheadError](err); ok { // takes precedence over a marked former primary
+		return errs.New(errs.Unavailable, storage.CodeAhead, "%s", ahead)
+	}
 	if behind, ok := errors.AsType[behindError](err); ok {
 		return errs.New(errs.Unavailable, storage.CodeBehind, "%s", behind)
 	}

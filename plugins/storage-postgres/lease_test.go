@@ -175,7 +175,7 @@ func TestServerThatIsBehind(t *testing.T) {
 		"the last write":      `UPDATE station.term SET writes = writes - 1`,
 		"the term":            `DELETE FROM station.term WHERE holder <> 'unaware'`,
 		"another holder":      `UPDATE station.term SET holder = 'other' WHERE holder <> 'unaware'`,
-		"a schema from 0.1.0": `DROP TABLE station.term, station.loss`,
+		"a schema from 0.1.0": `DROP TABLE station.term, station.loss, station.ahead`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, url := t.TempDir(), pgtest.Database(t)
@@ -208,7 +208,7 @@ func TestOtherDatabaseIsNotMarked(t *testing.T) {
 	t.Parallel()
 	dir, other := t.TempDir(), pgtest.Database(t)
 	owner := join(t, other, "owner")
-	pgtest.Exec(t, other, `DROP TABLE station.term, station.loss`) // as in version 0.1.0
+	pgtest.Exec(t, other, `DROP TABLE station.term, station.loss, station.ahead`) // as in version 0.1.0
 	_, err := resume(t, dir, pgtest.Database(t))
 	must(t, err)
 	_, err = resume(t, dir, other)

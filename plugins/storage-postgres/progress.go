@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -51,11 +52,12 @@ func readProgress(dir string) (*progress, error) {
 
 // syncProgress records p durably.
 func (d *database) syncProgress(p *progress) (err error) {
-	if d.progressFile == nil {
-		err = os.MkdirAll(d.dir, 0o700)
-		if err == nil {
-			d.progressFile, err = os.OpenFile(filepath.Join(d.dir, progressName), os.O_WRONLY|os.O_CREATE, 0o600)
-		}
+	if d.progressFile != nil {
+		_ = d.progressFile.Close() // it is written again below, and the operator may have deleted it
+	}
+	err = os.MkdirAll(d.dir, 0o700)
+	if err == nil {
+		d.progressFile, err = os.OpenFile(filepath.Join(d.dir, progressName), os.O_WRONLY|os.O_CREATE, 0o600)
 	}
 	if err == nil {
 		err = d.saveProgress(p)
@@ -77,34 +79,58 @@ func (d *database) saveProgress(p *progress) error {
 	return err
 }
 
-// lossStatements holds the SQL for the table loss. A server with a row that is not accepted is marked as behind.
+// lossStatements holds the SQL for the tables loss and ahead. A server with a loss that is not accepted is marked as behind.
 type lossStatements struct {
-	create []string
-
-	lastLoss, unmarked, identify, mark, read, accept string
+	lastLoss, unmarked, undisputed, identify, abandon, watch, mark, read, accept string
 }
 
 func newLossStatements(table func(string) string) lossStatements {
-	loss, terms := table("loss"), table("term")
+	loss, ahead := table("loss"), table("ahead")
 	lastLoss := `(SELECT coalesce(max(generation), 0) FROM ` + loss + ` WHERE accepted)`
 	unmarked := `NOT EXISTS (SELECT FROM ` + loss + ` WHERE NOT accepted)`
+	// A term has no count if a station of version 0.1.0 has ended it.
+	newlyBehind := unmarked + ` AND ($1 > ` + lastLoss + ` OR $1 = ` + lastLoss + ` AND NOT EXISTS (
+		SELECT FROM ` + table("term") + ` t LEFT JOIN ` + table("fence") + ` f USING (epoch, holder)
+		WHERE epoch = $2 AND holder = $3 AND coalesce(f.writes, t.writes, $4) >= $4))`
+	renewable := table("lease") + ` l WHERE server = pg_postmaster_start_time()`
 	return lossStatements{
-		create: []string{
-			`CREATE TABLE IF NOT EXISTS ` + terms + ` (epoch bigint NOT NULL, holder text NOT NULL, writes bigint)`,
-			`CREATE TABLE IF NOT EXISTS ` + loss + ` (generation bigint NOT NULL, accepted bool NOT NULL DEFAULT false)`,
-		},
-		lastLoss: lastLoss,
-		unmarked: unmarked,
-		identify: `SELECT id, to_regclass($1) IS NULL FROM ` + table("roster"),
-		// A term has no count if a station of version 0.1.0 has ended it. The time orders the losses of different copies.
-		mark: `INSERT INTO ` + loss + ` SELECT greatest($1::bigint + 1, (extract(epoch FROM now()) * 1e6)::bigint)
-			WHERE ` + unmarked + ` AND ($1 > ` + lastLoss + ` OR $1 = ` + lastLoss + ` AND NOT EXISTS (
-				SELECT FROM ` + terms + ` t LEFT JOIN ` + table("fence") + ` f USING (epoch, holder)
-				WHERE epoch = $2 AND holder = $3 AND coalesce(f.writes, t.writes, $4) >= $4))`,
-		read:   `SELECT generation FROM ` + loss + ` WHERE NOT accepted ORDER BY generation LIMIT 1`,
-		accept: `UPDATE ` + loss + ` SET accepted = true WHERE NOT accepted`,
+		lastLoss:   lastLoss,
+		unmarked:   unmarked,
+		undisputed: `NOT EXISTS (SELECT FROM ` + ahead + ` WHERE NOT saw_renewal AND expires > now())`,
+		identify: `SELECT id, array_to_string(ARRAY(SELECT relname FROM pg_class c JOIN pg_index ON indrelid = c.oid AND indisprimary
+			JOIN pg_namespace n ON n.oid = relnamespace WHERE nspname = $1), ' ') FROM ` + table("roster"),
+		abandon: `DELETE FROM ` + ahead + ` WHERE NOT saw_renewal AND expires <= now()`,
+		// The first run records the leases and when the last of them expires. Later runs compare the leases with that record.
+		watch: `INSERT INTO ` + ahead + ` AS a (holder, station, expires, renewals, deadline)
+			SELECT $3::text, $5::text, now() + $6::interval, renewals, now() + duration * 1.1
+			FROM (SELECT jsonb_object_agg(holder, renewals), coalesce(max(duration_ns), 0) / 1e9 * interval '1 second'
+				FROM ` + renewable + `) AS leases (renewals, duration)
+			WHERE ` + newlyBehind + `
+			ON CONFLICT (holder, station) DO UPDATE SET expires = excluded.expires, saw_renewal = a.saw_renewal
+				OR EXISTS (SELECT FROM ` + renewable + ` AND l.renewals > coalesce((a.renewals ->> l.holder)::bigint, 0))
+			RETURNING saw_renewal`,
+		// The time orders the losses of different copies.
+		mark: `INSERT INTO ` + loss + ` SELECT greatest($1::bigint + 1, (extract(epoch FROM now()) * 1e6)::bigint) WHERE ` + newlyBehind + `
+			AND NOT EXISTS (SELECT FROM ` + ahead + ` WHERE holder = $3 AND station = $5 AND (saw_renewal OR deadline > now()))
+			ON CONFLICT DO NOTHING`,
+		read: `SELECT generation FROM ` + loss + ` WHERE NOT accepted ORDER BY generation LIMIT 1`,
+		accept: `WITH decided AS (DELETE FROM ` + ahead + ` WHERE NOT saw_renewal)
+			UPDATE ` + loss + ` SET accepted = true WHERE NOT accepted`,
 	}
 }
+
+// aheadError rejects a starting station's connection to a server that lacks its progress, but that other stations may be using.
+type aheadError struct{ sawRenewal bool }
+
+func (e aheadError) Error() string {
+	if e.sawRenewal {
+		return "The database lacks changes that this station remembers, and other stations have been serving without them."
+	}
+	return "The database lacks changes that this station remembers. The station is checking whether other stations are serving."
+}
+
+// Starting implements kv.Starter.
+func (d *database) Starting(station id.Station) { d.starting.Store(&station) }
 
 // behindError rejects a connection to a server that is marked as behind.
 type behindError struct {
@@ -121,11 +147,16 @@ func (d *database) checkServer(ctx context.Context, c *pgconn.PgConn) error {
 	if err := pgconn.ValidateConnectTargetSessionAttrsReadWrite(ctx, c); err != nil {
 		return err
 	}
-	result := c.ExecParams(ctx, d.lossSQL.identify, texts(d.table("loss")), nil, nil, nil).Read()
+	result := c.ExecParams(ctx, d.lossSQL.identify, texts(d.schema), nil, nil, nil).Read()
 	if result.Err != nil && sqlState(result.Err) != undefinedTable {
 		return result.Err
 	}
 	p, isEmpty := d.progress.Load(), len(result.Rows) == 0
+	if !isEmpty {
+		if err := d.upgrade(ctx, c, strings.Fields(string(result.Rows[0][1]))); err != nil {
+			return err
+		}
+	}
 	if p.database != "" && (isEmpty || string(result.Rows[0][0]) != p.database) {
 		// This returns a pgconn.NotPreferredError for any primary, so pgx uses the server only if no other has the station's database.
 		return pgconn.ValidateConnectTargetSessionAttrsPreferStandby(ctx, c)
@@ -133,23 +164,32 @@ func (d *database) checkServer(ctx context.Context, c *pgconn.PgConn) error {
 	if isEmpty {
 		return nil
 	}
-	return d.checkProgress(ctx, c, p, string(result.Rows[0][1]) == "t")
+	return d.checkProgress(ctx, c, p)
 }
 
-// checkProgress completes checkServer. isOld means that version 0.1.0 wrote the schema.
-func (d *database) checkProgress(ctx context.Context, c *pgconn.PgConn, p *progress, isOld bool) error {
-	var batch pgconn.Batch // one transaction
-	queue := func(sql string, args ...string) { batch.ExecParams(sql, texts(args...), nil, nil, nil) }
-	queue(`SELECT set_config('synchronous_commit', 'local', true)`) // a former primary has no replica to wait for
-	if isOld {
-		queue(lockName, d.table("loss"))
-		for _, statement := range d.lossSQL.create {
-			queue(statement)
+// checkProgress completes checkServer. A starting station marks the server only once the leases there have expired without a renewal.
+func (d *database) checkProgress(ctx context.Context, c *pgconn.PgConn, p *progress) error {
+	starting := d.starting.Load()
+	if starting != nil && p.database != "" {
+		_, err := os.Stat(filepath.Join(d.dir, progressName))
+		if errors.Is(err, fs.ErrNotExist) { // the operator has deleted it
+			d.progress.CompareAndSwap(p, &progress{})
+			p = &progress{}
 		}
 	}
+	var batch pgconn.Batch // one transaction
+	queue := func(sql string, args ...string) { batch.ExecParams(sql, texts(args...), nil, nil, nil) }
+	queue(commitLocally)
+	watches := starting != nil && p.database != ""
+	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	args := []string{number(p.lastLoss), number(p.term), p.holder, number(p.writes), ""}
+	if watches {
+		args[4] = string(*starting)
+		queue(d.lossSQL.abandon)
+		queue(d.lossSQL.watch, append(args, fmt.Sprint(d.timeout.Milliseconds(), " ms"))...)
+	}
 	if p.database != "" {
-		number := func(n uint64) string { return strconv.FormatUint(n, 10) }
-		queue(d.lossSQL.mark, number(p.lastLoss), number(p.term), p.holder, number(p.writes))
+		queue(d.lossSQL.mark, args...)
 	}
 	queue(d.lossSQL.read)
 	results, err := c.ExecBatch(ctx, &batch).ReadAll()
@@ -159,13 +199,19 @@ func (d *database) checkProgress(ctx context.Context, c *pgconn.PgConn, p *progr
 	if rows := results[len(results)-1].Rows; len(rows) > 0 {
 		return behindError{string(rows[0][0])}
 	}
+	if !watches {
+		return nil
+	}
+	if rows := results[len(results)-3].Rows; len(rows) > 0 { // the result of watch
+		return aheadError{sawRenewal: string(rows[0][0]) == "t"}
+	}
 	return nil
 }
 
 // recheck runs checkServer on the connection for leases, because a dump may have been restored since that was opened.
 func (d *database) recheck(ctx context.Context) error {
 	err := d.leases.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return d.checkServer(ctx, c.Conn().PgConn()) })
-	if is[behindError](err) {
+	if is[behindError](err) || is[aheadError](err) {
 		d.eachPool((*pgxpool.Pool).Reset)
 	} else if err == nil || is[*pgconn.NotPreferredError](err) { // the caller checks the database's ID
 		return nil
@@ -216,7 +262,7 @@ func (d *database) AcceptLosses(ctx context.Context, object id.Object) (int, err
 	switch {
 	case err == nil:
 		return 0, c.Close(ctx)
-	case len(behind) == 0:
+	case len(behind) == 0, is[aheadError](err): // no second server may start while other stations serve
 		return 0, unavailable(err)
 	case len(behind) > 1:
 		return 0, errs.New(errs.Conflict, "", "%d PostgreSQL servers accept writes, and each lacks confirmed changes. "+

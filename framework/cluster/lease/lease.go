@@ -266,9 +266,17 @@ func failed(err error) Status {
 	case e.Code == storage.CodeBehind:
 		return Status{Behind: true, Problem: e.Text(), Advice: "Start or restore a database server that has the changes. " +
 			`To continue without them, run "station accept-loss --all" on the machine of any station.`}
+	case e.Code == storage.CodeAhead:
+		return Status{Problem: e.Text(), Advice: AheadAdvice("this station")}
 	default:
 		return Status{Problem: e.Text()}
 	}
+}
+
+// AheadAdvice returns the remedies for a station that remembers writes that the database lacks. station is the phrase that names it.
+func AheadAdvice(station string) string {
+	return "Restore the database that has the changes. " +
+		"To continue without them, delete the file database-progress in the data folder of " + station + "."
 }
 
 // Status returns the reason why the station is not serving. The result is meaningless during a term.

@@ -29,6 +29,12 @@ type SharedDB interface {
 	Peek(ctx context.Context, key []byte) ([]byte, error)
 }
 
+// Starter is an optional interface for a SharedDB that can go back to an earlier state.
+type Starter interface {
+	// Starting is called before any other method if plugin.Config.Starting is set.
+	Starting(station id.Station)
+}
+
 // sharedPlace names the location of a shared database in messages.
 const sharedPlace = "the shared storage"
 

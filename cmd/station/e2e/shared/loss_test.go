@@ -6,6 +6,8 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -14,9 +16,9 @@ import (
 )
 
 // startPair starts two stations, and makes the first write to the ledger. Only one of them is its home, so the other writes nothing.
-func startPair(t *testing.T, url string) (a, b *machine) {
-	a = newMachine(t, "a", url, "").start("ledger.lua", ledgerScript).awaitActive()
-	b = newMachine(t, "b", url, "").start()
+func startPair(t *testing.T, url string, settings ...string) (a, b *machine) {
+	a = newMachine(t, "a", url, strings.Join(settings, "\n")).start("ledger.lua", ledgerScript).awaitActive()
+	b = newMachine(t, "b", url, strings.Join(settings, "\n")).start()
 	awaitOwners(a, b)
 	a.advance(1)
 	return a, b
@@ -176,4 +178,44 @@ func TestDumpUnderStoppedStations(t *testing.T) {
 	stopAll(a, b, fresh)
 	restore() // the same dump is another loss
 	awaitLoss(b.restart())
+}
+
+// steadyLease is renewed every four seconds, but does not expire on a slow machine.
+const steadyLease = "lease_seconds = 20"
+
+// TestStationAheadOfTheDatabase starts a station whose last term the database lacks, as if it had run on a copy.
+func TestStationAheadOfTheDatabase(t *testing.T) {
+	t.Parallel()
+	url := pgtest.Database(t)
+	a, b := startPair(t, url, steadyLease)
+	holder := pgtest.Query[string](t, url, `SELECT holder FROM station.lease WHERE station = 'b'`)
+	must(t, b.Stop())
+	pgtest.Exec(t, url, `DELETE FROM station.term WHERE holder = '`+holder+`'`)
+
+	b.restart().await("GET", "/health/summary", http.StatusOK, "other stations have been serving")
+	b.wantOutput(false, "database-progress", "health")
+	stopAll(a, b)
+	b.restart().await("GET", "/health/summary", http.StatusOK, "other stations have been serving")
+	a.restart().advance(2)
+	a.await("GET", "/health/summary", http.StatusOK, "Station b cannot start")
+	a.wantOutput(false, "Restore the database", "health")
+	a.wantOutput(false, "database-progress", "health")
+
+	files, err := filepath.Glob(filepath.Join(b.dir, "*", "database-progress"))
+	must(t, err)
+	must(t, os.Remove(files[0]))
+	awaitCount(2, b)
+	testenv.Until(t, "the problem ends", func() bool {
+		r := send(oneShot, "GET", a.operator+"/health/summary")
+		return r.Status == http.StatusOK && !strings.Contains(r.Body, "database-progress")
+	})
+}
+
+// TestRunningStationReportsLoss checks that a station whose write is lost while it runs stops the others, although they renew their leases.
+func TestRunningStationReportsLoss(t *testing.T) {
+	t.Parallel()
+	url := pgtest.Database(t)
+	a, b := startPair(t, url, steadyLease)
+	pgtest.Exec(t, url, `UPDATE station.fence SET writes = 0 WHERE holder = (SELECT holder FROM station.lease WHERE station = 'b')`)
+	awaitLoss(a, b)
 }
