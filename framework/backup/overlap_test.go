@@ -45,3 +45,20 @@ func TestRestoreOnAnotherStation(t *testing.T) {
 		}
 	}
 }
+
+// TestSilentStationMayBeRestoring checks that a missing response does not count as the absence of a restore.
+func TestSilentStationMayBeRestoring(t *testing.T) {
+	withCutRig(t, "active, and then dead", func(r *cutRig) {
+		r.here.Staging, r.endpoints["peer"] = &reserved.Table{}, nil
+		if _, err := r.here.awaitRestores(r.t.Context()); !errs.Is(err, errs.Unavailable) {
+			r.t.Errorf("before the backup: got %v, want errs.Unavailable", err)
+		}
+		if err := r.here.checkNoRestore(r.t.Context(), nil); !errs.Is(err, errs.Unavailable) {
+			r.t.Errorf("after the backup: got %v, want errs.Unavailable", err)
+		}
+		r.active = nil
+		if _, err := r.here.awaitRestores(r.t.Context()); err != nil {
+			r.t.Errorf("without the peer: %v", err)
+		}
+	})
+}

@@ -51,6 +51,7 @@ func (r *restore) freeze(ctx context.Context) {
 		go func() {
 			defer end()
 			if err := r.freezeAt(request, station, objects, nil, func(struct{}) { confirmed <- struct{}{} }); ctx.Err() == nil {
+				// CheckFrozen stops the restore at the first object that this affects.
 				r.Log.Warn("a station has not kept the objects of a restore frozen", "station", station, "error", err)
 			}
 		}()

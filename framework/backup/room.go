@@ -68,6 +68,6 @@ func (m *Manager) needRoom(ctx context.Context, size int64) error {
 func (m *Manager) awaitRoom(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for m.needRoom(ctx, 2*restoreSlack) != nil && timeutil.Sleep(ctx, 10*time.Millisecond) {
+	for m.needRoom(ctx, 2*restoreSlack) != nil && timeutil.Sleep(ctx, 10*time.Millisecond) { // the import fails if there is no room
 	}
 }

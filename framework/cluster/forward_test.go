@@ -15,6 +15,8 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -180,4 +182,24 @@ func TestLargeBodies(t *testing.T) {
 	if res, err := a.Forward(t.Context(), "station2", model.Call{Body: body}); err != nil || !bytes.Equal(res.Body, body) {
 		t.Errorf("Forward echoed %d of %d bytes, error %v", len(res.Body), len(body), err)
 	}
+}
+
+// TestVersionsWithFailingPeer checks that one peer's response does not hide that another peer may have the missing versions.
+func TestVersionsWithFailingPeer(t *testing.T) {
+	t.Parallel()
+	one := bootstrap(t)
+	two, three := one.join(), one.join()
+	failing := *two.service.Load()
+	failing.Versions = func(context.Context, id.Object, uint64, uint64) ([]storage.Version, error) {
+		return nil, errs.New(errs.Timeout, "", "Storage is slow.")
+	}
+	two.service.Store(&failing)
+	testenv.Until(t, "a gap is an error", func() bool {
+		got, err := three.Versions(t.Context(), "a", 3, 7) // the first station has the versions 4 and 6
+		return len(got) == 2 && errs.Is(err, errs.Unavailable)
+	})
+	testenv.Until(t, "a complete result is not", func() bool {
+		got, err := three.Versions(t.Context(), "a", 3, 6)
+		return len(got) == 2 && err == nil
+	})
 }

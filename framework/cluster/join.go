@@ -130,9 +130,9 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close() //nolint:errcheck // the response was read, or the request has already failed
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // if this fails, so does the write
+	defer conn.Close()                                          //nolint:errcheck // the response was read, or the request has already failed
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // makes the pending read or write fail
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout))           // if this fails, so does the write
 	a.Proof, err = proof(conn, s.Token, "joins")
 	if err != nil {
 		return nil, err
@@ -159,10 +159,11 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, so does the read
 	var a joinRequest
+	// The client is unauthenticated, and a real station retries.
 	if err := json.NewDecoder(io.LimitReader(conn, maxJoinRequestBytes)).Decode(&a); err != nil {
 		return
 	}
-	_ = conn.SetDeadline(time.Now().Add(joinTimeout))
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // if this fails, so does the write
 	ctx, cancel := context.WithTimeout(n.ctx, joinTimeout)
 	defer cancel()
 	got, err := n.authenticateJoin(ctx, conn, a, known)
@@ -267,7 +268,7 @@ func (n *Node) rejoin(from *peer) {
 		ctx, cancel := context.WithTimeout(n.ctx, joinTimeout)
 		defer cancel()
 		if err := n.renewVoterID(ctx, from); err != nil {
-			n.log.Warn("cannot get a new voter ID yet; retrying", "error", err)
+			n.log.Warn("cannot get a new voter ID yet; retrying", "error", err) // the next heartbeat calls rejoin again
 			n.rejoining.Store(false)
 		}
 	})

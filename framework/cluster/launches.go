@@ -113,6 +113,7 @@ func (n *Node) compare(ctx context.Context, o *peer, h *heartbeat) {
 	}
 	n.launches.mu.Lock()
 	if err := n.launches.start(h.Knows.Launch); err != nil {
+		// Start keeps the previous number, if there is one, and persistLaunches retries.
 		n.log.Warn("cannot save the launch number", "file", n.launches.file, "error", err)
 	}
 	current, known := n.launches.current, h.Knows
@@ -206,6 +207,7 @@ func (n *Node) persistLaunches() {
 	maps.DeleteFunc(n.launches.Peers, func(name id.Station, _ launchRecord) bool { _, known := n.Registry.Station(name); return !known })
 	err := n.launches.write()
 	if err != nil && !n.launches.fails {
+		// Outdated records only make it less likely that an older copy of a peer is detected.
 		n.log.Warn("cannot save the launch records of peers; retrying every second",
 			"file", n.launches.file, "error", err)
 	}
@@ -261,7 +263,7 @@ func inUse(station id.Station, at string) *errs.Error {
 	return errs.New(errs.Conflict, codeKeyInUse, "Station %q is already running on another machine, at %s.", station, at)
 }
 
-// runs reports whether the peer's probed launch responds at the given address.
+// runs reports whether the peer's probed launch responds at the given address. If it is only slow, its next heartbeat repeats the check.
 func (o *peer) runs(ctx context.Context, at string, t duplicateProbe) bool {
 	s, _ := o.node.Registry.Station(o.id)
 	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
@@ -323,7 +325,7 @@ func (n *Node) Err() error {
 }
 
 // AwaitHeartbeat waits for the first heartbeat from a peer, so that a second machine with the same key serves no requests. It stops
-// waiting once every peer has been tried, or after peerTimeout. It returns the result of Err.
+// waiting once every peer has been tried, or after peerTimeout; a later heartbeat still stops a duplicate. It returns the result of Err.
 func (n *Node) AwaitHeartbeat(ctx context.Context) error {
 	for end := time.Now().Add(peerTimeout); n.Err() == nil && ctx.Err() == nil && time.Now().Before(end) && !n.heardFromPeers(); {
 		time.Sleep(5 * time.Millisecond)

@@ -124,7 +124,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	}
 	conn := tls.Client(socket.New(raw), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()
+		_ = raw.Close()                                                                      // the handshake has already failed
 		if len(protocols) > 1 && strings.HasSuffix(err.Error(), "no application protocol") { // crypto/tls does not export the alert's type
 			err = errIncompatible(own.Leaf, nil, at)
 		}
@@ -137,7 +137,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	if protocol == protoJoin {
 		return conn, nil
 	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
+	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) }) // fails only if conn is closed
 	status := make([]byte, 1)
 	_, err = conn.Read(status)
 	if !stop() && err == nil {
@@ -155,7 +155,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	return conn, nil
 }
 
-// port is the listener for connections from peers.
+// port is the listener for connections from peers. Errors from closing a connection are ignored, because nothing more is sent on it.
 type port struct {
 	node *Node
 	net.Listener
@@ -281,7 +281,7 @@ func (c *conn) carriesRequests() bool { return c.protocol == protoForward || c.p
 
 // serveMember passes a member's connection to the handler for its protocol. That handler must close the connection.
 func (p *port) serveMember(c *conn, station *Service) {
-	if _, err := c.Write([]byte{accepted}); err != nil {
+	if _, err := c.Write([]byte{accepted}); err != nil { // the peer's dial fails, and it retries
 		_ = c.Close()
 		return
 	}
@@ -289,7 +289,7 @@ func (p *port) serveMember(c *conn, station *Service) {
 	case protoForward:
 		_ = kernelside.ServePeer(c, p.streams, station.API) // the peer sees the error too, and reconnects
 	case protoRPC:
-		_ = kernelside.ServePeer(c, p.streams, p.node.peerHandler(c.from))
+		_ = kernelside.ServePeer(c, p.streams, p.node.peerHandler(c.from)) // likewise
 	case protoStream:
 		p.streams.Accept(c)
 	default:

@@ -114,6 +114,7 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.Delta, error) {
 		case <-time.After(lagTimeout):
 		}
 		if o := n.ahead(after); o != nil {
+			// After an error, the wait for the local plugin continues.
 			if news, err := n.remote.news(ctx, o.id, after); err == nil && news.Revision > after {
 				return news, nil
 			}

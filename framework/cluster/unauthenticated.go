@@ -61,6 +61,7 @@ func (s *unauthenticatedConns) evict(newest unauthenticatedConn) {
 	for _, c := range s.all {
 		count[c.from]++
 	}
+	// Closing fails only if the connection is already closed, which also frees its slot.
 	_ = slices.MaxFunc(s.all, func(a, b unauthenticatedConn) int { return cmp.Compare(count[a.from], count[b.from]) }).Close()
 }
 
@@ -68,6 +69,6 @@ func (s *unauthenticatedConns) evict(newest unauthenticatedConn) {
 func networkOf(a net.Addr) netip.Prefix {
 	at, _ := netip.ParseAddrPort(a.String()) // all unparsable addresses count as one network
 	from := at.Addr().Unmap()
-	p, _ := from.Prefix(min(from.BitLen(), 64))
+	p, _ := from.Prefix(min(from.BitLen(), 64)) // the length is in range
 	return p
 }

@@ -33,7 +33,7 @@ func (s *Server) openSources(ctx context.Context) error {
 	case s.config.founder:
 		return fmt.Errorf("finishing an interrupted deployment: %w", err)
 	case err != nil:
-		s.log.Error("cannot finish an interrupted deployment yet; retrying", "error", err)
+		s.log.Error("cannot finish an interrupted deployment yet; retrying", "error", err) // health reports it
 	}
 	return nil
 }

@@ -91,9 +91,7 @@ func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
 		})
 	}
 	problems, err := s.Jobs.Problems(ctx)
-	if err != nil { // storage is unhealthy, which is reported separately
-		s.log.Debug("cannot list all paused and failed jobs", "error", err)
-	}
+	all = append(all, s.unchecked("for paused and failed jobs", err)...)
 	for object, p := range problems {
 		if p.Paused {
 			all = append(all, health.PausedJobsReason(object))

@@ -3,10 +3,12 @@ package server
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/reserved"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -27,17 +29,35 @@ func (s *Server) loadTable(ctx context.Context, what string, local *reserved.Tab
 	return nil
 }
 
-// loadRecords calls load, and retries transient errors. It only logs damaged records, because the sites must keep running.
+// loadRecords calls load, and retries transient errors. Damaged records are only a health problem, because the sites must keep running.
 func (s *Server) loadRecords(ctx context.Context, what string, load func(context.Context) error) error {
 	err := sources.Retry(ctx, func() error { return load(ctx) })
 	if errs.Is(err, errs.Corrupt) {
 		s.log.Error("the stored "+what+" are damaged; restore the data folder from a backup", "error", err)
+		s.damaged = append(s.damaged, health.Reason{
+			Kind: health.ReasonLoss, Grade: health.Critical, Since: time.Now(),
+			Problem: fmt.Sprintf("The stored %s were damaged when the station started.", what),
+			Advice:  "Restore the data folder from a backup, or repair the records. Then restart the station.",
+		})
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("loading the %s: %w", what, err)
 	}
 	return nil
+}
+
+// checkRecords reports the damage that loadRecords has found. Storage that refuses to read damaged data does not report it as a loss.
+func (s *Server) checkRecords(context.Context) []health.Reason { return s.damaged }
+
+// unchecked returns a warning if a health check has failed, because a check that could not finish may have missed a problem. It
+// returns nothing if err is nil, or while the storage plugin is down, which is reported separately.
+func (s *Server) unchecked(what string, err error) []health.Reason {
+	if err == nil || errs.Is(err, errs.NotFound) || !s.store.Up() { // the subject of the check may just have been deleted
+		return nil
+	}
+	problem := fmt.Sprintf("The station could not check %s: %s", what, health.Ended(errs.From(err).Text()))
+	return []health.Reason{{Kind: health.ReasonPlugin, Grade: health.Warning, Problem: problem}}
 }
 
 func (s *Server) createTokens() part {

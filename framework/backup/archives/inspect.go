@@ -65,6 +65,7 @@ type Inspection struct {
 	Uses        map[storage.Use]bool // module versions that any version uses
 	Modules     []PinnedModule       // modules that the newest version runs with
 	Hosts       []string             // host names that the newest version declares
+	Unloaded    bool                 // the newest version did not load, perhaps only for lack of time, so Hosts is unknown
 	Padding     int64                // bytes that round each file and version up to whole disk blocks
 	Script      *sources.Script      // the newest version, linked with Modules; nil for an instance
 	Messages    bool                 // the object has sent or applied messages, or its code can send them
@@ -157,10 +158,13 @@ func (i *inspector) inspectHead(v storage.Version) {
 		}
 	}
 	i.Script = i.code.Imports.Link(i.object, v.Text, modules)
-	if vm, err := i.Script.Load(nil); err == nil { // a script that does not load has no host names, but its data is still restored
-		defer vm.Close()
-		i.Hosts, _ = vm.Hosts()
+	vm, err := i.Script.Load(nil)
+	if err != nil { // its data is still restored
+		i.Unloaded = true
+		return
 	}
+	defer vm.Close()
+	i.Hosts, _ = vm.Hosts() // package sites ignores this error too
 }
 
 func sendsMessages(source []byte) bool { return bytes.Contains(source, []byte("objects.send")) }

@@ -137,7 +137,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	}
 	if e.restore.Replace {
 		resetting, cancel := context.WithTimeout(ctx, sources.RetryTime)
-		m.code.Instances.ResetMounted(resetting, e.object)
+		m.code.Instances.ResetMounted(resetting, e.object) // only disconnects listeners, and logs a failure
 		cancel()
 	}
 	m.code.Kernel.Thaw(e.object)

@@ -249,6 +249,7 @@ func (s *Shards) revoke(l storage.Lease) {
 		log.Warn("a station's lease has expired; the other stations take over its objects", "station", l.Station)
 		s.moved = time.Now()
 	case !errs.Is(err, errs.Conflict): // otherwise, the holder or another station was faster
+		// Health reports the holder as not responding.
 		log.Warn("cannot revoke an expired lease; retrying", "station", l.Station, "error", err)
 	}
 }

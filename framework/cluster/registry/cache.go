@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/folder"
@@ -32,18 +33,25 @@ func readCache(file string) (n cluster.Delta, err error) {
 	return n, nil
 }
 
-// persistLoop writes the cache after changes, and once more when ctx is done.
+// persistLoop writes the cache after changes, and once more when ctx is done. It retries a failed write. Health has no
+// check for that, because a station with an outdated cache catches up from the leader.
 func (r *Registry) persistLoop(ctx context.Context) {
-	for {
+	for failing := false; ; {
 		r.mu.RLock()
 		revision, newer := r.revision, r.newer
 		r.mu.RUnlock()
-		if err := r.write(revision); err != nil {
+		err := r.write(revision)
+		if err != nil && !failing {
 			r.log.Error("cannot write the registry cache; without it this station needs a leader to find its peers",
 				"file", r.file, "error", err)
 		}
+		failing = err != nil
 		if ctx.Err() != nil {
 			return
+		}
+		if failing {
+			timeutil.Sleep(ctx, persistInterval)
+			continue
 		}
 		select {
 		case <-newer:

@@ -62,6 +62,7 @@ func (r *Registry) restore(ctx context.Context) {
 		}
 		if now := err.Error(); now != logged && ctx.Err() == nil {
 			logged = now
+			// Meanwhile, every change fails in awaitRestored.
 			r.log.Warn("cannot restore the registry of the recovered cluster yet; retrying", "error", err)
 		}
 	}
@@ -171,6 +172,7 @@ func (r *Registry) missingSources(
 				return false, err
 			}
 			if err != nil || v.Hash != s.Version.Hash {
+				// A peer that still has the source restores it when it rejoins; see ExtractMissing.
 				r.log.Error("an object's newest version is lost: the recovered station has the version's metadata, but not its source",
 					"object", object, "version", s.Version.Number)
 				if stored[key].Revision == 0 {

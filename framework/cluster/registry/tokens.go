@@ -22,7 +22,7 @@ func (t Tokens) Update(ctx context.Context, change changeFunc) error {
 	}
 	// Write the cache file now. A restarted station verifies tokens against that file until it finds a leader, so it would accept a revoked
 	// token if the revocation had not been written.
-	if err := r.write(r.Revision()); err != nil {
+	if err := r.write(r.Revision()); err != nil { // the change is committed, and persistLoop retries
 		r.log.Error("cannot write the registry cache; after a crash, this station would use outdated tokens until the cluster has a leader",
 			"file", r.file, "error", err)
 	}

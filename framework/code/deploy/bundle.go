@@ -41,7 +41,7 @@ func parseBundle(files map[string]string) ([]sources.File, error) {
 	owners := map[id.Object]string{}
 	size := 0
 	for _, name := range names {
-		object, _, _ := scriptpath.Name(name)
+		object, _, _ := scriptpath.Name(name) // the second loop reports an invalid name
 		if !scriptpath.IsPathOf(name, object) && !scriptpath.IsModule(name) {
 			continue
 		}

@@ -11,9 +11,12 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/code/workspace/workspacetest"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRegistry checks deployments on a cluster member that records them in the registry but never puts their sources into service.
@@ -57,4 +60,20 @@ func TestRegistry(t *testing.T) {
 	if got := m.HealthReasons(ctx); len(got) != 1 || !strings.Contains(got[0].Problem, "Deployment 1 was recorded but has not finished") {
 		t.Errorf("got the health problems %+v", got)
 	}
+}
+
+// TestUnappliedSave checks that health reports a member that keeps running old code after a save, which records no deployment.
+func TestUnappliedSave(t *testing.T) {
+	s := workspacetest.NewServerCluster(t, clustertest.NewMemory(), 2, "a.lua", `function GET() return "one" end`)
+	member := s[1]
+	member.Expect("a", "one")
+	m := New(Options{Registry: member.Registry, Sources: member.Manager})
+	member.Before.Store(workspacetest.OnSave("a", func(storage.Commit) error { return errs.New(errs.Unavailable, "", "Storage failed.") }))
+	s[0].Must(s[0].Put("a", `function GET() return "two" end`))
+	testenv.Until(t, "health names the object", func() bool {
+		got := m.HealthReasons(t.Context())
+		return len(got) == 1 && strings.Contains(got[0].Problem, `"a"`)
+	})
+	member.Before.Store(nil)
+	testenv.Until(t, "the problem is resolved", func() bool { return len(m.HealthReasons(t.Context())) == 0 })
 }

@@ -199,7 +199,7 @@ func (m *Manager) applyStandalone(ctx context.Context, p *Plan, d *Deployment, r
 		}
 		return unfinished(errs.Unknown, d.Number, failed)
 	}
-	if h, _ := m.history(); err != nil && (h == nil || h.State.Last != d.Number) {
+	if h, _ := m.history(); err != nil && (h == nil || h.State.Last != d.Number) { // record has just decoded the history
 		return errs.Wrap(errs.Unavailable, "deploy", err,
 			"The deployment could not be written to storage, so nothing was changed. Try again.")
 	}
@@ -300,19 +300,23 @@ func (m *Manager) behind(d *Deployment) id.Object {
 	return ""
 }
 
-// HealthReasons reports a deployment that this station has not been able to finish.
+// HealthReasons reports a deployment or another change of code that this station has not been able to finish.
 func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	reason := health.Reason{Kind: health.ReasonDeploy, Grade: health.Critical}
 	problem := m.checkFinished()
 	if problem == nil && m.Registry == nil {
 		return nil
 	}
-	if h, err := m.history(); err == nil && len(h.Deployments) > 0 {
+	if h, err := m.history(); err == nil && len(h.Deployments) > 0 { // every deployment reports damaged records
 		last := &h.Deployments[0]
 		reason.Since = last.Time
 		if object := m.behind(last); object != "" && time.Since(last.Time) > FinishTime {
 			problem = unfinished(errs.Unavailable, last.Number, notApplied(object))
 		}
+	}
+	if object, since := m.Sources.Unapplied(); problem == nil && object != "" && time.Since(since) > FinishTime {
+		reason.Since = since
+		problem = errs.New(errs.Unavailable, "", "This station cannot apply the newest change to the code of %q. See its log.", object)
 	}
 	if problem == nil {
 		return nil

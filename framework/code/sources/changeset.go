@@ -262,7 +262,7 @@ func (c *planner) step(object id.Object) *Step {
 
 // save returns the step for a file in the set. If the file is a module, save also adds it to c.next.
 func (c *planner) save(ctx context.Context, f File) (*Step, error) {
-	object, module, _ := scriptpath.Name(f.Path)
+	object, module, _ := scriptpath.Name(f.Path) // the set has been validated
 	s := c.step(object)
 	at := location{object, module, cmp.Or(s.Path, f.Path)} // a script that is in service keeps its path
 	s.Served, s.holds, s.listed = at.served(s.Before, storage.Hash(f.Source), f.Source), f.Holds, true
@@ -291,7 +291,7 @@ func (c *planner) save(ctx context.Context, f File) (*Step, error) {
 
 // remove returns the step that takes a source out of service, or nil if it is not in service.
 func (c *planner) remove(path string) *Step {
-	object, module, _ := scriptpath.Name(path)
+	object, module, _ := scriptpath.Name(path) // the set has been validated
 	was, there := c.all[object]
 	if !there || module != "" && was.Path != path {
 		return nil

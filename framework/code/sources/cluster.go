@@ -96,8 +96,10 @@ func (o *Manager) follow(ctx context.Context) {
 				if err := o.followOne(ctx, s); err != nil {
 					o.Log.Warn("cannot apply the newest source of an object yet",
 						"object", s.Object, "version", s.Version.Number, "error", err)
+					o.unapplied.LoadOrStore(s.Object, time.Now())
 					return nil
 				}
+				o.unapplied.Delete(s.Object)
 				mu.Lock()
 				defer mu.Unlock()
 				delete(open, s.Object)
@@ -105,6 +107,18 @@ func (o *Manager) follow(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// Unapplied returns the object or module whose newest change in the registry this station has been failing to apply the longest, and the
+// time of the first failure. The ID is empty if there is none.
+func (o *Manager) Unapplied() (object id.Object, since time.Time) {
+	for key, value := range o.unapplied.Range {
+		candidate, failed := key.(id.Object), value.(time.Time)
+		if o.Behind(candidate) && (object == "" || failed.Before(since)) {
+			object, since = candidate, failed
+		}
+	}
+	return object, since
 }
 
 // followOne applies the newest source from the registry to one object or module.
@@ -160,6 +174,7 @@ func (o *Manager) adoptAll(ctx context.Context) {
 				break
 			}
 			if err != nil && ctx.Err() == nil {
+				// Health reports a cluster without a leader, and failing storage.
 				o.Log.Warn("cannot register an object with the cluster yet; retrying", "error", err)
 			}
 			if err != nil && !timeutil.Sleep(ctx, retryPause) {

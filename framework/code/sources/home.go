@@ -90,7 +90,7 @@ func (o *Manager) awaitSources(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, missedTime)
 	defer cancel()
 	for _, s := range o.Registry.Sources() {
-		for o.Behind(s.Object) && timeutil.Sleep(ctx, followPause) {
+		for o.Behind(s.Object) && timeutil.Sleep(ctx, followPause) { // health reports a lasting lag; see Unapplied
 		}
 	}
 }

@@ -113,6 +113,7 @@ type Manager struct {
 	frozen    atomic.Pointer[Release] // see Freeze; nil while saves are allowed
 	stale     sync.Map                // set of the IDs that must be loaded again, because storage failed
 	importing sync.Map                // set of the IDs that an import has reserved
+	unapplied sync.Map                // time.Time by ID; see Unapplied
 	refreshed atomic.Uint64           // the registry revision that Refresh last waited for
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -123,10 +124,10 @@ func (o *Manager) modulesOf(
 	for _, u := range uses {
 		v, err := o.moduleVersion(ctx, u)
 		switch {
-		case retryable.Storage(err):
-			return nil, nil, err
-		case err != nil: // the version is missing or damaged
+		case errs.Is(err, errs.NotFound), errs.Is(err, errs.Corrupt):
 			continue
+		case err != nil:
+			return nil, nil, err
 		}
 		unnamed[u.Module] = v
 		todo = append(todo, locationOf(u.Module, cmp.Or(v.Path, o.PathOf(u.Module), usualLocation(u.Module).path)).module)

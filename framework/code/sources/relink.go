@@ -23,6 +23,7 @@ func (o *Manager) switchModules(ctx context.Context, change func()) {
 		return
 	}
 	if err := o.relinkObjects(ctx); err != nil && ctx.Err() == nil {
+		// The objects keep running their previous modules, and health reports failing storage and pending edits.
 		o.Log.Warn("cannot update all objects to the current modules; retrying", "error", err)
 	}
 }

@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -176,13 +177,19 @@ func (in *Imports) matchVersions(
 	ctx context.Context, module id.Object, versions []storage.Version,
 ) (numbers map[uint64]uint64, missing []storage.Version, err error) {
 	hashes, byHash := map[uint64]string{}, map[string]uint64{}
+	var unread error
 	err = model.EachVersion(ctx, in.m.Store, module, func(v *storage.Version) bool {
-		if _, err := in.m.Store.Version(ctx, module, v.Number); !errs.Is(err, errs.Corrupt) { // a lost text is restored as a new version
+		_, err := in.m.Store.Version(ctx, module, v.Number)
+		switch {
+		case err == nil:
 			hashes[v.Number], byHash[v.Hash] = v.Hash, v.Number
+		case errs.Is(err, errs.Corrupt), errs.Is(err, errs.NotFound): // a lost text is restored as a new version
+		default:
+			unread = err
 		}
-		return false
+		return unread != nil
 	})
-	if err != nil {
+	if err := cmp.Or(err, unread); err != nil {
 		return nil, nil, err
 	}
 	numbers = map[uint64]uint64{}

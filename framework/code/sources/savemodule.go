@@ -16,7 +16,7 @@ import (
 func (o *Manager) locateModule(p Publication) (location, error) {
 	present := o.PathOf(p.Object)
 	path := cmp.Or(p.Path, present, usualLocation(p.Object).path)
-	if object, _, _ := scriptpath.Name(path); object != p.Object || !scriptpath.IsModule(path) {
+	if object, _, _ := scriptpath.Name(path); object != p.Object || !scriptpath.IsModule(path) { // IsModule rejects an invalid name
 		return location{}, errs.New(errs.Invalid, "bad_path",
 			"%q is not a valid path for the module %q. The ID is the path without .lua, with each / replaced by _.",
 			textutil.Clip(path, 64), p.Object)

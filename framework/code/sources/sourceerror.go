@@ -129,7 +129,7 @@ func (e *Errors) report(ctx context.Context, from origin, at location, t SourceE
 		"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving,
 	})
 	if err != nil {
-		e.log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err)
+		e.log.Warn("cannot write a source error to the object's log", "object", at.object, "error", err) // health has the source error
 	}
 }
 

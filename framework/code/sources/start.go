@@ -99,6 +99,7 @@ func (o *Manager) retry(ctx context.Context) {
 			at := usualLocation(key.(id.Object))
 			unlock := o.lock(at)
 			if err := o.reloadIfStale(ctx, at.object); err != nil {
+				// The failure that made the object stale has reached its client, or health.
 				o.Log.Debug("cannot load the stored script yet", "object", at.object, "error", err)
 			}
 			unlock()

@@ -21,7 +21,7 @@ func (w *Workspace) track(paths []string) (objects []id.Object) {
 		object, _, err := scriptpath.Name(path)
 		if err != nil {
 			if w.folder.Has(path) {
-				w.Log.Warn("skipping script", "path", path, "error", err)
+				w.Log.Warn("skipping script", "path", path, "error", err) // "station check" reports it too
 			}
 			continue
 		}

@@ -156,7 +156,7 @@ func (c *comparison) unreadable(ctx context.Context, why error) error {
 		}
 	case c.head.Unreadable != nil: // sources reports the more serious problem
 	case c.head.Hash == "" && !sources.IsModule(c.object): // a module is refused, so that the scripts that need it show the error
-		c.w.Log.Warn("skipping script", "path", c.path, "error", why)
+		c.w.Log.Warn("skipping script", "path", c.path, "error", why) // it was never in service, and "station check" reports it
 		return c.w.editor.Resolve(ctx, c.object)
 	default:
 		c.refuse(ctx, errs.New(errs.Source, "", "the file cannot be read: %v", why))

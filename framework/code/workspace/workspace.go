@@ -216,13 +216,14 @@ func (w *Workspace) SaveShared(ctx context.Context, paths []string) {
 // unserved returns the paths of the files that exist but are not in service.
 func (w *Workspace) unserved(paths []string) []string {
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
-		object, _, _ := scriptpath.Name(path)
+		object, _, _ := scriptpath.Name(path) // an invalid name is never in service
 		return w.Sources.PathOf(object) == path || !w.folder.Has(path)
 	})
 }
 
 func (w *Workspace) saveBases(ctx context.Context) {
 	if err := w.bases.save(ctx); err != nil && ctx.Err() == nil {
+		// The next synchronization records a lost base again; see bases.
 		w.Log.Warn("cannot store the state of the scripts folder; trying again after the next change", "error", err)
 	}
 }
