@@ -19,6 +19,7 @@ func TestScriptsOnRaft(t *testing.T) {
 		t.Fatal(err)
 	}
 	files = append(files, scriptFile("messages_pruned"), scriptFile("restore_reverse"), scriptFile("restore_reverse_created"))
+	files = append(files, scriptFile("load_failure")) // the registry records the host names
 	runScriptsOn(t, files, scriptStorage{name: "raft", beforeServe: func(_ *testscript.TestScript, args []string) []string {
 		return append(args, "--cluster-listen", stationtest.FreeAddress(t), "--join-token", "the-token-of-these-tests")
 	}})

@@ -111,6 +111,12 @@ func (x *exchange) allowToken(need right, object id.Object) error {
 // admit returns an error unless the caller may call the object at the requested host and path.
 func (x *exchange) admit(object id.Object) error {
 	refusal := x.sites.Admit(x.r.Context(), x.Caller, object, x.r.Method, x.routePath())
+	if errs.Is(refusal, errs.NotFound) && x.atPublicName() { // elsewhere, this would reveal a private object
+		declared, err := x.sites.DeclaredBy(x.r.Context(), object)
+		if err == nil && declared.Err != nil {
+			return errSiteDown
+		}
+	}
 	if refusal != nil && !errs.Is(refusal, errs.MethodNotAllowed) {
 		return refusal
 	}

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"path/filepath"
 	"sync"
 	"time"
@@ -106,7 +108,27 @@ func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
 	for _, d := range s.Jobs.Delays() {
 		all = append(all, health.LateReasons(d.Object, d.Waited, d.Held)...)
 	}
+	for _, f := range s.Jobs.FailingSends() {
+		all = append(all, sendsReason(f))
+	}
 	return health.GroupInstances(all)
+}
+
+// sendsReason reports a script's failing requests or emails. That is only a warning, because visitors can cause it.
+func sendsReason(f scheduler.FailingSends) health.Reason {
+	server := cmp.Or(f.Host, "a server with a secret address")
+	what, last := "background requests", fmt.Sprintf("%s responded with status %d", server, f.Status)
+	switch {
+	case f.Mail:
+		what, last = "emails", "the mail server did not accept an email"
+	case f.Status == 0:
+		last = "a request to " + server + " got no complete response"
+	}
+	return health.Reason{
+		Kind: health.ReasonRequests, Grade: health.Warning, Object: f.Script, Since: f.Since, Weight: uint64(f.Failed),
+		Problem: fmt.Sprintf("%d of the last %d %s of %s failed permanently. Most recently, %s.", f.Failed, f.Total, what, f.Script, last),
+		Advice:  health.ErrorsAdvice(f.Script),
+	}
 }
 
 func (s *Server) addJobMetrics(p *metrics.Page) {

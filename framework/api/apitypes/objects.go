@@ -116,7 +116,7 @@ func (m *Metadata) UnmarshalJSON(data []byte) (err error) {
 
 // SourceError explains why an object does not run the current contents of its script file.
 type SourceError struct {
-	Kind           string `json:"kind"`          // refused, conflict, pending or behind
+	Kind           string `json:"kind"`          // refused, conflict, pending, behind or broken
 	Timestamp      Time   `json:"timestamp"`     // when the error first occurred
 	Hash           string `json:"hash,omitzero"` // hash of the file's contents
 	File           string `json:"file,omitzero"` // the script or one of its modules, relative to the scripts folder

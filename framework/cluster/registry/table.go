@@ -23,6 +23,9 @@ func (r *Registry) Backups() Table { return Table{r, backupKey} }
 // Catalog returns the table of the removed scripts that have no Source yet. Only stations on shared storage use it.
 func (r *Registry) Catalog() Table { return Table{r, catalogKey} }
 
+// Hosts returns the table of the host names that each site served when its script last loaded.
+func (r *Registry) Hosts() Table { return Table{r, hostsKey} }
+
 // Record returns one cached record, or nil if there is none.
 func (t Table) Record(name string) json.RawMessage {
 	t.r.mu.RLock()

@@ -47,14 +47,15 @@ type Declared struct {
 	Description string        // taken from Fields and truncated to maxDescription
 	Migrations  []string      // names in `object.migrations`, in order
 	Mounts      map[string]id.Object
-	Before      bool // the script sets `object.before`
-	Late        bool // loading timed out, so all other fields are empty
+	Before      bool  // the script sets `object.before`
+	Err         error // why the script does not load; if set, it declares nothing
+	Late        bool  // Err is a timeout
 
 	limits luahost.Limits // for rendering ErrorPage
 }
 
 // Declared returns the declarations of a script. The first call loads the script in a script slot and caches the
-// result. A script that does not load declares nothing. A timeout is not cached, because the machine may just be busy.
+// result. A script that does not load has only Declared.Err. A timeout is not cached, because the machine may just be busy.
 func (a *Access) Declared(ctx context.Context, s Script) (*Declared, error) {
 	if d := s.Declared().Load(); d != nil {
 		return d, nil
@@ -75,8 +76,9 @@ func (a *Access) Declared(ctx context.Context, s Script) (*Declared, error) {
 	case err != nil && !errs.Is(err, errs.Source) && errs.From(err).CodeOf() != model.OutOfService:
 		return nil, err
 	case err != nil && errs.From(err).CodeOf() == "time_limit":
-		return &Declared{Late: true}, nil
+		return &Declared{Err: err, Late: true}, nil
 	}
+	d.Err = err
 	s.Declared().Store(d)
 	return d, nil
 }

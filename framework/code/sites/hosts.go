@@ -3,7 +3,6 @@ package sites
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"net/netip"
@@ -23,17 +22,19 @@ import (
 )
 
 // Hosts maps host names to objects. A script's host names are known only after the script has loaded. Each script that might
-// declare host names is therefore resolved once, when it is put into service, and lookups wait until that is done.
+// declare host names is therefore resolved once, when it is put into service, and lookups wait until that is done. A script that
+// does not load keeps the names in its record.
 type Hosts struct {
-	// RetryDelay is the pause before a script that did not load in time is loaded again. It must not change once Run is called.
+	// RetryDelay is the pause before a script that could not be loaded is tried again. It must not change once Run is called.
 	RetryDelay time.Duration
 	// Moving is set while a release is applied, when a name may briefly have two objects.
 	Moving atomic.Bool
 
-	access *Access
-	store  model.VersionLister
-	log    *slog.Logger
-	domain string // the station's own host name
+	access  *Access
+	store   model.VersionLister
+	records Records
+	log     *slog.Logger
+	domain  string // the station's own host name
 
 	mu          sync.RWMutex
 	names       map[string][]id.Object // objects that declare each name; visitors reach the first
@@ -41,27 +42,31 @@ type Hosts struct {
 	unresolved  map[id.Object]bool     // objects in the all map that are not resolved yet
 	allResolved chan struct{}          // closed when unresolved becomes empty; nil if nothing is unresolved
 	wake        chan struct{}          // wakes Run when unresolved grows
+	changed     chan struct{}          // wakes Record
 	known       atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
 }
 
 type site struct {
 	script Script    // the script in service
 	names  []string  // host names of the last script that was resolved
+	loaded bool      // names comes from loading the script in service
 	born   time.Time // time of the object's first version; the same on all stations of a cluster
 }
 
 // NewHosts returns an empty Hosts. domain is the station's own host name, which no object serves.
-func NewHosts(access *Access, store model.VersionLister, domain string) *Hosts {
+func NewHosts(access *Access, store model.VersionLister, records Records, domain string) *Hosts {
 	return &Hosts{
 		RetryDelay: 10 * time.Second,
 		access:     access,
 		store:      store,
+		records:    records,
 		log:        access.Log,
 		domain:     domain,
 		names:      map[string][]id.Object{},
 		all:        map[id.Object]*site{},
 		unresolved: map[id.Object]bool{},
 		wake:       make(chan struct{}, 1),
+		changed:    make(chan struct{}, 1),
 	}
 }
 
@@ -130,10 +135,16 @@ func (h *Hosts) NamesOf(ctx context.Context, script id.Object) (names []string, 
 	}
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	if one := h.all[script]; one != nil {
-		names = slices.DeleteFunc(slices.Clone(one.names), func(name string) bool { return h.names[name][0] != script })
+	return h.served(script), nil
+}
+
+// served returns the host names at which visitors reach a script. The caller holds h.mu.
+func (h *Hosts) served(script id.Object) []string {
+	one := h.all[script]
+	if one == nil {
+		return nil
 	}
-	return names, nil
+	return slices.DeleteFunc(slices.Clone(one.names), func(name string) bool { return h.names[name][0] != script })
 }
 
 // isResolved reports whether an object's host names are known, in which case a lookup need not wait for other scripts.
@@ -188,15 +199,12 @@ func (h *Hosts) Put(object id.Object, script Script) {
 	if h.all[object] == nil {
 		h.all[object] = &site{}
 	}
-	h.all[object].script = script
+	h.all[object].script, h.all[object].loaded = script, false
 	h.unresolved[object] = true
 	if h.allResolved == nil {
 		h.allResolved = make(chan struct{})
 	}
-	select {
-	case h.wake <- struct{}{}:
-	default: // a wakeup is already pending
-	}
+	signal(h.wake)
 }
 
 // Drop releases the host names of an object that has left service, or whose script declares none.
@@ -208,6 +216,7 @@ func (h *Hosts) Drop(object id.Object) {
 		delete(h.all, object)
 		h.markResolved(object)
 	}
+	signal(h.changed)
 }
 
 // markResolved marks an object as resolved, so that lookups stop waiting for it. The caller holds h.mu.
@@ -281,45 +290,50 @@ func (h *Hosts) ResolvePending(ctx context.Context) {
 	}
 }
 
-// resolveSite assigns an object the host names that its script declares. It returns false if resolution must be retried.
+// resolveSite assigns an object the host names that its script declares, or else those in its record. It returns false if resolution must
+// be retried, which includes a script that does not load, because another station may change its record.
 func (h *Hosts) resolveSite(ctx context.Context, object id.Object, script Script) bool {
-	names, born, err := h.namesOf(ctx, object, script)
+	names, born, loaded, err := h.namesOf(ctx, object, script)
+	if !loaded {
+		names = h.recorded(object) // born is zero: the object served these names, so no other object may take them
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.all[object] == nil || h.all[object].script != script || ctx.Err() != nil { // superseded, or shutting down
+	one := h.all[object]
+	if one == nil || one.script != script || ctx.Err() != nil { // superseded, or shutting down
 		return true
 	}
-	if err != nil {
-		if h.unresolved[object] {
-			h.log.Warn("cannot load an object's script to read its host names; retrying",
-				"object", object, "error", err)
-		}
-		h.markResolved(object)
+	if err != nil && h.unresolved[object] {
+		h.log.Warn("cannot load an object's script to read its host names; retrying", "object", object, "error", err)
+	}
+	h.markResolved(object)
+	if err != nil && len(one.names) > 0 {
 		return false
 	}
-	if slices.Contains(names, h.domain) { // the script is older than the setting, or comes from another station
+	if loaded && slices.Contains(names, h.domain) { // the script is older than the setting, or comes from another station
 		h.log.Error("an object declares the station's own host name in object.host; the object is not served under that name",
 			"host", h.domain, "object", object, "what_to_do", "remove the name from the script, or change the domain setting")
-		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == h.domain })
 	}
-	h.all[object].born = born
-	h.setHostNames(object, names)
-	h.markResolved(object)
-	return true
+	one.born, one.loaded = born, loaded
+	h.setHostNames(object, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == h.domain }))
+	if loaded {
+		signal(h.changed)
+	}
+	return loaded
 }
 
 // namesOf returns the host names that an object serves with the given script, and the creation time of the object's first version. An
 // object that was imported without its host names (Version.NoHosts) serves none until the script's text changes or a deployment finds the
-// names unclaimed.
-func (h *Hosts) namesOf(ctx context.Context, object id.Object, script Script) (names []string, born time.Time, err error) {
+// names unclaimed. loaded is false if the script does not load, or if there is an error, which may be temporary.
+func (h *Hosts) namesOf(ctx context.Context, object id.Object, script Script) (names []string, born time.Time, loaded bool, err error) {
 	d, err := h.access.Declared(ctx, script)
 	switch {
 	case err != nil:
-		return nil, born, err
+		return nil, born, false, err
 	case d.Late:
-		return nil, born, errors.New("loading timed out")
+		return nil, born, false, d.Err
 	case len(d.Hosts) == 0:
-		return nil, born, nil
+		return nil, born, d.Err == nil, nil
 	}
 	newest, hidden := true, false
 	err = model.EachVersion(ctx, h.store, object, func(v *storage.Version) bool {
@@ -328,9 +342,9 @@ func (h *Hosts) namesOf(ctx context.Context, object id.Object, script Script) (n
 		return false
 	})
 	if hidden {
-		return nil, born, err
+		return nil, born, err == nil, err
 	}
-	return d.Hosts, born, err
+	return d.Hosts, born, err == nil, err
 }
 
 // MayHaveHosts reports whether an object is in service with a script that might declare host names.

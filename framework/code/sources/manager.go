@@ -57,6 +57,8 @@ type Options struct {
 
 	// Catalog records which objects and modules are out of service. It is required.
 	Catalog *reserved.Table
+	// HostRecords keeps the host names of scripts that no longer load. It is required.
+	HostRecords sites.Records
 
 	Registry *registry.Registry // the cluster's source registry
 	Founder  bool               // this station founded the cluster
@@ -112,6 +114,7 @@ type Manager struct {
 
 	frozen    atomic.Pointer[Release] // see Freeze; nil while saves are allowed
 	stale     sync.Map                // set of the IDs that must be loaded again, because storage failed
+	unchecked sync.Map                // *loadCheck by ID; see checkLoads
 	importing sync.Map                // set of the IDs that an import has reserved
 	unapplied sync.Map                // time.Time by ID; see Unapplied
 	refreshed atomic.Uint64           // the registry revision that Refresh last waited for
@@ -141,7 +144,7 @@ func New(o Options) *Manager {
 	m.Inventory = &Inventory{m}
 	m.Reader = &Reader{index: m.Index, access: m.Access, errors: m.Errors, store: o.Store}
 	m.Runner = &Runner{m: m, testRuns: make(chan struct{}, TestRuns), dryRuns: make(chan struct{}, maxDryRuns())}
-	m.Sites = sites.NewHosts(m.Access, o.Store, o.Domain)
+	m.Sites = sites.NewHosts(m.Access, o.Store, o.HostRecords, o.Domain)
 	return m
 }
 
@@ -191,6 +194,8 @@ func (o *Manager) serve(ctx context.Context, at location, v storage.Version, p *
 		o.Log.Log(ctx, level, "module is live", "module", at.module, "path", at.path, "version", v.Number)
 	} else {
 		o.setObject(s, p)
+		o.Errors.clear(inService, at.object)
+		o.unchecked.Store(at.object, &loadCheck{script: p})
 		o.Log.Log(ctx, level, "script is live", "object", at.object, "path", at.path, "version", v.Number)
 	}
 	if was.OutOfService() != nil {
@@ -204,12 +209,12 @@ func (o *Manager) serve(ctx context.Context, at location, v storage.Version, p *
 func (o *Manager) setObject(s Served, p *Script) {
 	s.Script, s.Shares = p, o.mentions(s, "cors")
 	o.Kernel.Serve(s.Object, kernel.Source{Version: s.Version, Program: p})
-	o.put(s)
-	if o.mentions(s, "host") {
+	if o.mentions(s, "host") || s.unreadable != nil {
 		o.Sites.Put(s.Object, p)
 	} else {
 		o.Sites.Drop(s.Object)
 	}
+	o.put(s) // after Sites, which would otherwise delete the record of an object that is no longer Behind
 	o.serveInstances(s.Object, s.Version, p)
 }
 
@@ -241,7 +246,9 @@ func (o *Manager) unserve(object id.Object) (was Served, listed bool) {
 	o.Kernel.Withdraw(object)
 	o.drop(object)
 	o.Sites.Drop(object)
+	o.unchecked.Delete(object)
 	o.Errors.clear(inStorage, object)
+	o.Errors.clear(inService, object)
 	o.workspace.Changed(object, was.Path)
 	return was, true
 }

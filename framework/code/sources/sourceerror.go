@@ -46,6 +46,7 @@ const (
 	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
 	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; the station will retry
 	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
+	Broken   SourceErrorKind = "broken"   // the live version does not load on this station
 )
 
 // Refusal returns the source error for a script or module that was refused. If force would help, the message ends with command.
@@ -65,6 +66,7 @@ type origin int
 const (
 	inStorage origin = iota // the stored script is unreadable, or does not load with the newest modules
 	inFile                  // the workspace's file is not in service
+	inService               // the live version does not load
 )
 
 // Errors holds the current source errors. They are not stored, because startup finds them again.
@@ -74,11 +76,11 @@ type Errors struct {
 	changes *changefeed.Feed
 
 	mu  sync.RWMutex
-	all [2]map[id.Object]SourceError // indexed by origin
+	all [3]map[id.Object]SourceError // indexed by origin
 }
 
 func newErrors(o *Manager) *Errors {
-	return &Errors{change: o.change, log: o.Log, changes: o.Changes, all: [2]map[id.Object]SourceError{{}, {}}}
+	return &Errors{change: o.change, log: o.Log, changes: o.Changes, all: [3]map[id.Object]SourceError{{}, {}, {}}}
 }
 
 func (e *Errors) logToObject(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
@@ -107,7 +109,7 @@ func (e *Errors) report(ctx context.Context, from origin, at location, t SourceE
 	e.changes.Touch(at.object)
 	log, message := e.log.Error, map[SourceErrorKind]string{
 		Refused: "script does not load", Conflict: "script is in conflict",
-		Pending: "object is out of service", Behind: "script file is out of date",
+		Pending: "object is out of service", Behind: "script file is out of date", Broken: "live script does not load",
 	}[t.Kind]
 	if t.Kind == Pending && t.Serving > 0 {
 		log, message = e.log.Warn, "script is not live yet; retrying"
@@ -174,10 +176,10 @@ func (e *Errors) fileIsRefused(object id.Object) bool {
 
 // Of returns an object's source error. Kind is empty if there is none.
 func (e *Errors) Of(object id.Object) SourceError {
-	return cmp.Or(e.get(inFile, object), e.get(inStorage, object))
+	return cmp.Or(e.get(inFile, object), e.get(inStorage, object), e.get(inService, object))
 }
 
-// All returns the source errors of all objects and modules.
+// All returns the source errors of all objects and modules, except those of the kind Broken.
 func (e *Errors) All() map[id.Object]SourceError {
 	e.mu.RLock()
 	defer e.mu.RUnlock()
@@ -200,6 +202,11 @@ func (e *Errors) HealthReasons(context.Context) (all []health.Reason) {
 			r.Advice = fmt.Sprintf(`Run "station logs %s" for details.`, object)
 		}
 		all = append(all, r)
+	}
+	e.mu.RLock()
+	defer e.mu.RUnlock()
+	for object, t := range e.all[inService] {
+		all = append(all, health.LoadReason(object, t.place(), t.Time))
 	}
 	return all
 }

@@ -71,8 +71,8 @@ func (o *Manager) Open(ctx context.Context) error {
 	return forEachParallel(ctx, objects, open)
 }
 
-// Start finishes any interrupted relink. It then follows the cluster's registry and retries failed work until stop is called. Call it after
-// Open, and before the Manager is used concurrently.
+// Start finishes any interrupted relink. It then follows the cluster's registry, checks that the scripts load, and retries failed work
+// until stop is called. Call it after Open, and before the Manager is used concurrently.
 func (o *Manager) Start(ctx context.Context) (stop func()) {
 	o.switchModules(ctx, func() {})
 	o.founding, o.started = false, time.Now()
@@ -80,6 +80,8 @@ func (o *Manager) Start(ctx context.Context) (stop func()) {
 	resolving, stopResolving := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
 	var all sync.WaitGroup
 	all.Go(func() { o.Sites.Run(resolving) })
+	all.Go(func() { o.Sites.Record(resolving, o.Behind) })
+	all.Go(func() { o.checkLoads(ctx) })
 	all.Go(func() { o.retry(ctx) })
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })

@@ -72,11 +72,13 @@ const (
 	ReasonDeploy    ReasonKind = "deployment"  // a station has not been able to finish a deployment
 	ReasonRestore   ReasonKind = "restore"     // a restore has deleted an object and has not imported its replacement
 	ReasonBackup    ReasonKind = "backup"      // scheduled backups fail, are overdue or are damaged
+	ReasonLoad      ReasonKind = "load"        // an object's live script does not load
 	ReasonFull      ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors    ReasonKind = "errors"      // calls to an object are failing
 	ReasonMigration ReasonKind = "migration"   // an object's migration has failed, is suspended, or has been running for some time
 	ReasonJobs      ReasonKind = "jobs"        // an object's jobs have failed permanently
 	ReasonMessages  ReasonKind = "messages"    // an object's messages cannot be delivered
+	ReasonRequests  ReasonKind = "requests"    // most of a script's recent background requests or emails have failed permanently
 	ReasonLate      ReasonKind = "late"        // an object's due jobs or messages have been waiting for a long time
 	ReasonDomain    ReasonKind = "domain"      // a tenant's own domain has lost its TXT record
 	ReasonInstances ReasonKind = "instances"   // a script's instances cannot be updated, or are near their limit

@@ -175,6 +175,15 @@ func day(t, now time.Time) string {
 	}
 }
 
+// LoadReason reports an object whose live script does not load. place is the file and line of the error.
+func LoadReason(object id.Object, place string, since time.Time) Reason {
+	return Reason{
+		Kind: ReasonLoad, Grade: Critical, Object: object, Since: since,
+		Problem: fmt.Sprintf("The live script of %s does not load, so its calls and jobs fail. The error is in %s.", object, place),
+		Advice:  ErrorsAdvice(object) + " Deploy a fix, or correct the station's environment and restart it.",
+	}
+}
+
 // JobsReason reports an object's permanently failed jobs. count is their number.
 func JobsReason(object id.Object, count int, since time.Time) Reason {
 	many, them := "A job", "it"

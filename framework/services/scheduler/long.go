@@ -200,6 +200,7 @@ func (l *LongRequest) Finish(ctx context.Context, response outgoing.Response, er
 	}
 	failed := failureOf(&response)
 	note := noteOf(j, after, failed, l.run.RequestID)
+	s.outcomes.add(time.Now(), l.object, j, after, response.Status, failed)
 	stored, err := s.record(ctx, l.object, &l.standIn, func(jobs.Job) (*jobs.Job, storage.Entry) { return after, note })
 	s.runs.finish(l.run, stored, failed)
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/framework/services/scheduler"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -118,4 +120,24 @@ func TestJobsWaitConcurrently(t *testing.T) {
 		function GET() return #state.keys() end`, p)
 	a.call("POST")
 	testenv.Until(t, "all ten jobs have finished", func() bool { return a.call("GET") == "10" })
+}
+
+// TestFailingSends checks that short requests and emails are counted separately.
+func TestFailingSends(t *testing.T) {
+	t.Parallel()
+	a := newFixture(t, `function got() end
+function POST()
+  for _ = 1, 3 do
+    http.send{ url = "https://a.example/gone", done = "got" }
+    mail.send{ to = "nobody@example.com", text = "Hello!" }
+  end
+end`, &fakeServer{fakeMailer: fakeMailer{sent: map[string][]string{}}, keys: map[string][]string{}})
+	a.call("POST")
+	admin := &scheduler.Admin{Scheduler: a.scheduler, InService: func(id.Object) error { return nil }}
+	testenv.Until(t, "both kinds are reported", func() bool { return len(admin.FailingSends()) == 2 })
+	for _, f := range admin.FailingSends() {
+		if f.Failed != 3 || !f.Mail && (f.Host != "a.example" || f.Status != 404) {
+			t.Errorf("got %+v, want 3 failures at a.example with status 404, or 3 emails", f)
+		}
+	}
 }

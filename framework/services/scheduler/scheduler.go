@@ -94,6 +94,7 @@ type Scheduler struct {
 	running    sync.WaitGroup
 	runs       *runs
 	sends      sends
+	outcomes   outcomes
 	runningLog runningLog
 	alone      chan struct{} // semaphore, held while running a job that is suspected of crashing the station
 	starting   chan struct{} // semaphore for maxStarting
@@ -142,6 +143,7 @@ func New(o Options) *Scheduler {
 		relist:   make(chan struct{}, 1),
 		runs:     newRuns(),
 		sends:    newSends(),
+		outcomes: outcomes{of: map[outcomeKey][]sendOutcome{}},
 		alone:    make(chan struct{}, 1),
 		starting: make(chan struct{}, maxStarting),
 		repeats:  rate.NewLimiter(repeats, 1),

@@ -216,7 +216,7 @@ func (s *Scheduler) handleResponse(ctx context.Context, object id.Object, j jobs
 // attempt makes one attempt to send and records the result. It returns the updated job, or nil if the job is complete.
 // stored is false if the job was replaced or canceled during the attempt.
 func (s *Scheduler) attempt(ctx context.Context, object id.Object, j *jobs.Job, now *run) (after *jobs.Job, stored bool) {
-	next, failed := s.deliver(ctx, object, j)
+	next, status, failed := s.deliver(ctx, object, j)
 	stopped := failed != nil && ctx.Err() != nil && !errors.As(failed, new(*email.RecipientError)) // progress must be saved
 	var note storage.Entry
 	if stopped { // the job resumes at the next startup
@@ -225,6 +225,7 @@ func (s *Scheduler) attempt(ctx context.Context, object id.Object, j *jobs.Job, 
 	} else {
 		after = next(*j)
 		note = noteOf(j, after, failed, now.RequestID)
+		s.outcomes.add(time.Now(), object, j, after, status, failed)
 	}
 	stored, err := s.record(ctx, object, j, func(jobs.Job) (*jobs.Job, storage.Entry) { return after, note })
 	s.runs.finish(now, !stopped, failed)
@@ -235,17 +236,17 @@ func (s *Scheduler) attempt(ctx context.Context, object id.Object, j *jobs.Job, 
 	return after, stored
 }
 
-// deliver makes one attempt to send. It returns the attempt's error, and a function that returns the updated job, or
-// nil if the job is complete.
-func (s *Scheduler) deliver(ctx context.Context, object id.Object, j *jobs.Job) (next func(jobs.Job) *jobs.Job, err error) {
+// deliver makes one attempt to send. It returns the attempt's HTTP status, if any, and its error. next returns the updated job, or nil if
+// the job is complete.
+func (s *Scheduler) deliver(ctx context.Context, object id.Object, j *jobs.Job) (next func(jobs.Job) *jobs.Job, status int, err error) {
 	if j.Mail != nil {
 		m := *j.Mail
 		m.Open = s.files(object)
 		err := s.Outgoing.Mail(ctx, &m, j.ID)
-		return func(j jobs.Job) *jobs.Job { return mailed(j, s.Kernel.Now(), err) }, err
+		return func(j jobs.Job) *jobs.Job { return mailed(j, s.Kernel.Now(), err) }, 0, err
 	}
 	response := s.Outgoing.Do(ctx, s.request(ctx, object, j))
-	return func(j jobs.Job) *jobs.Job { return j.WithResponse(s.Kernel.Now(), response) }, failureOf(&response)
+	return func(j jobs.Job) *jobs.Job { return j.WithResponse(s.Kernel.Now(), response) }, response.Status, failureOf(&response)
 }
 
 // failureOf returns r.Failure as an error, or nil.
@@ -300,6 +301,9 @@ func maskQuery(address string) string {
 	return redact.Names(slices.Collect(maps.Keys(values))).URL(address)
 }
 
+// isOver reports whether an attempt was the last one, given the job after the attempt.
+func isOver(after *jobs.Job) bool { return after == nil || after.GaveUp || after.Response != nil }
+
 // noteOf returns the log entry for an attempt. Only a job's first failure and its final outcome are logged; for any other
 // attempt, the entry is empty. The after parameter is nil if the job is complete.
 func noteOf(before, after *jobs.Job, failed error, requestID string) storage.Entry {
@@ -312,7 +316,7 @@ func noteOf(before, after *jobs.Job, failed error, requestID string) storage.Ent
 		what, fields["url"] = "request", maskQuery(before.Send.URL.String())
 	}
 	e := storage.Entry{Level: storage.Error, Message: what + " failed permanently"}
-	switch over := after == nil || after.GaveUp || after.Response != nil; {
+	switch over := isOver(after); {
 	case failed == nil && before.Failed == 0, !over && before.Failed > 0:
 		return storage.Entry{}
 	case failed == nil:

@@ -16,7 +16,7 @@ function where({ kind, object_id, advice }) {
   if (!object_id || ['restore', 'conflicts'].includes(kind) || object_id.startsWith('station.internal.')) return pageOf.stations;
   if (kind === 'full') return pageOf.object(object_id, advice.includes('limits.state') ? 'state' : 'files');
   if (['jobs', 'paused_jobs', 'late', 'messages'].includes(kind)) return pageOf.object(object_id, 'jobs');
-  const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', email: 'log' };
+  const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', email: 'log', requests: 'log', load: 'log' };
   return pageOf.object(object_id, parts[kind] || 'code');
 }
 

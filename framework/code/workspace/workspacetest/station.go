@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/backup/archives"
+	"github.com/dbbasic/station/framework/code/sites"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/workspace"
 	"github.com/dbbasic/station/framework/internal/reserved"
@@ -117,10 +118,18 @@ func (b *Station) TryBoot() error {
 	clock := hlc.NewClock(func() time.Time { return time.Now().Add(b.Ahead) }, boot.High)
 	d := kerneltest.New(b.T, kernel.Options{Station: b.ID, Store: store, Clock: clock, Log: log, Limits: b.KernelLimits, Boot: boot.Number})
 	r, leave := b.openRegistry(log)
+	var hosts sites.Records
+	if r == nil {
+		table := reserved.NewTable(store, clock, b.ID, "hosts")
+		b.Must(table.Load(b.T.Context()))
+		hosts = table
+	} else {
+		hosts = r.Hosts()
+	}
 	b.Manager = sources.New(sources.Options{
 		Kernel: d, Store: store, Log: log, Limits: b.ScriptLimits, Settings: luahost.Settings{Env: b.Env},
 		Migrations: migrate.New(store), Jobs: &scheduler.Admin{Store: store}, Homes: b.Homes,
-		Catalog:  reserved.NewTable(store, clock, b.ID, "scripts"),
+		Catalog: reserved.NewTable(store, clock, b.ID, "scripts"), HostRecords: hosts,
 		Registry: r, Founder: r != nil && (*b.members.Load())[0] == b, History: b.fetchVersions,
 	})
 	b.Sites.RetryDelay = 100 * time.Millisecond
