@@ -166,6 +166,7 @@ var publicCodes = map[string]map[string]string{
 		"value_limit":       "A state value or a job's payload is too large. Split the data, or store it in a file.",
 	},
 	"station": {
+		"loss_accepted":   "The file's content is damaged, and that loss was accepted. Replace the file, or delete it.",
 		"corrupt":         "Stored data is damaged. See the station's log.",
 		"file_changed":    "The file was replaced or deleted before it could be sent. Try again.",
 		"internal":        "An internal error occurred. See the station's log.",
@@ -201,7 +202,13 @@ var publicCodes = map[string]map[string]string{
 		"no_address":              "The station cannot determine which address other machines should use to reach it. Set `advertise`.",
 		"conflict_outdated":       "The object's home has changed the same keys or files, or has run a migration. Apply with `force`.",
 		"conflict_not_applicable": "The conflict includes a job, a message, a migration or a deployment. Discard it.",
-		"station_has_conflicts":   "The station holds conflicts, or is still catching up. Resolve them, or use `force`.",
+		"station_has_conflicts":   "The station holds conflicts. Resolve them, or use `force`.",
+		"station_has_data":        "Removing the station would lose data of the named objects. Run `station health`, or use `force`.",
+		"station_has_loss":        "The station is the only one that reports a loss. Resolve or accept the loss, or use `force`.",
+		"drain_canceled":          "The station was not removed, because its drain was undone in the meantime.",
+		"no_majority":             "The cluster needs the station's vote while another voter is down. Start or remove that voter first.",
+		"replica_incomplete":      "No running station has a complete replica of the object. Run `station health`.",
+		"replica_unwritable":      "The target station cannot write to its replica of the object. Run `station health`.",
 		"no_cluster":              "The station is not in a cluster. Run `station cluster init` to create one.",
 		"no_leader":               "The cluster has no leader, so the change cannot be accepted.",
 		"no_other_station":        "The station cannot be drained because no other station can accept its objects.",
@@ -209,7 +216,7 @@ var publicCodes = map[string]map[string]string{
 		"object_moving":           "The object is moving to another station. Try again shortly.",
 		"recovering":              "The cluster is being recovered. Try again shortly.",
 		"registry_busy":           "The cluster's registry did not accept the change after several attempts. Try again.",
-		"replica_behind":          "The target station has not fully replicated the object yet. Run `station status` to check progress.",
+		"replica_behind":          "The station is still catching up with the others. Run `station status` to check progress.",
 		"station_drained": "The target station is drained and does not accept objects. " +
 			"Run `station cluster drain STATION --undo` first.",
 
@@ -265,6 +272,7 @@ var internalCodes = map[string]string{
 	"station_removed": loggedOnJoin,
 	"token_required":  loggedOnJoin,
 
+	"file_refused":         "health reports it",
 	"hash_mismatch":        betweenStations,
 	"incarnation_mismatch": betweenStations,
 	"incompatible_build":   betweenStations,

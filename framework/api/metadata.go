@@ -73,7 +73,7 @@ func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*a
 }
 
 func toReplica(r *membership.Replica) apitypes.Replica {
-	replica := apitypes.Replica{StationID: r.Station}
+	replica := apitypes.Replica{StationID: r.Station, IsIncomplete: r.Incomplete, IsDamaged: r.Damaged, IsUnwritable: r.Unwritable}
 	if r.Known {
 		replica.MissingCommits = &r.Missing
 	}

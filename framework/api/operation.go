@@ -51,7 +51,7 @@ type operation struct {
 
 // Special values of operation.timeout.
 const (
-	untimed = -1 // the handler streams a body and enforces its own deadlines
+	untimed = -1 // the handler streams a body or waits for long work, and enforces its own deadlines
 	endless = -2 // the handler runs until the client disconnects or the station stops
 )
 

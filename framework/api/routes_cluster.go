@@ -33,9 +33,10 @@ var clusterOperations = []operation{
 	},
 	{
 		pattern: "POST /api/cluster/remove",
-		summary: "Remove a station from the cluster permanently",
+		summary: "Drain a station and remove it from the cluster permanently",
 		action:  "cluster.remove",
 		needs:   admin,
+		timeout: untimed,
 		body:    jsonBody[apitypes.RemoveRequest](),
 		serve:   returns(clusterHandler.clusterRemove),
 	},

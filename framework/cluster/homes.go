@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -17,8 +18,8 @@ import (
 const moveTimeout = 10 * time.Second
 
 // Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
-// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, the station
-// does not respond or a restore is running; errs.Unknown if the new home does not open the object in time.
+// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, a restore is running, or the station
+// does not respond, cannot write or lacks a complete replica; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
 	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
 		return err
@@ -40,6 +41,9 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	case n.restoring():
 		return errRestoring()
 	}
+	if err := n.awaitUsable(ctx, object, to); err != nil {
+		return err
+	}
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err
 	}
@@ -56,6 +60,36 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	}
 }
 
+// awaitUsable waits at most moveTimeout until a station can run an object without copying it first.
+func (n *Node) awaitUsable(ctx context.Context, object id.Object, station id.Station) error {
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	for {
+		is := n.reportOf(station).Replicas.Of(object)
+		switch {
+		case is.Unwritable:
+			return errs.New(errs.Unavailable, "replica_unwritable",
+				"Station %q cannot write to its replica of %q, so the object was not moved. Run \"station health\".", station, object)
+		case !is.Incomplete:
+			return nil
+		case !timeutil.Sleep(ctx, minHeartbeatGap):
+			return errs.New(errs.Unavailable, "replica_behind",
+				"Station %q is still copying %q, so the object was not moved. Try again when it has finished.", station, object)
+		}
+	}
+}
+
+// reportOf returns a station's latest Report, which is empty if there is none. It calls no Service, so the registry may hold its lock.
+func (n *Node) reportOf(name id.Station) Report {
+	if own := n.lastReport.Load(); own != nil && name == n.me.Station {
+		return *own
+	}
+	if o := (*n.peers.Load())[name]; o != nil {
+		return o.state().lastHeartbeat.Report
+	}
+	return Report{}
+}
+
 func (n *Node) restoring() bool {
 	s := n.service.Load()
 	return s != nil && s.Restoring()
@@ -69,7 +103,7 @@ func errRestoring() error {
 // shows how many objects are left. Errors: errs.NotFound; errs.Conflict if no other station accepts objects;
 // errs.Unavailable if there is no leader.
 func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
-	others := func(s stationLoad) bool { return s.accepts && s.id != station }
+	others := func(s stationLoad) bool { return s.best >= willing && s.id != station }
 	if _, known := n.Registry.Station(station); known && !undo && !slices.ContainsFunc(n.stationLoads(n.Registry.HomeCounts()), others) {
 		return errs.New(errs.Conflict, "no_other_station", "Cannot drain %q: no other station can accept its objects right now.", station)
 	}
@@ -78,32 +112,47 @@ func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
 
 // stationLoads returns the last known load of every station, given the number of objects on each.
 func (n *Node) stationLoads(homes map[id.Station]int) []stationLoad {
-	others := *n.peers.Load()
 	var all []stationLoad
 	for _, s := range n.Registry.Stations() {
-		at := stationLoad{id: s.ID, homes: homes[s.ID], accepts: !s.Drained && n.acceptsObjects(s.ID)}
-		if s.ID == n.me.Station {
-			own := n.report(n.ctx)
-			at.load = own.load()
-		} else if o := others[s.ID]; o != nil {
-			at.load = o.state().lastHeartbeat.Report.load()
+		r := n.reportOf(s.ID)
+		at := stationLoad{id: s.ID, best: n.fitnessOf(s.ID, &r), homes: homes[s.ID], load: r.load(), replicas: r.Replicas}
+		if s.Drained {
+			at.best = min(at.best, writable)
 		}
 		all = append(all, at)
 	}
 	return all
 }
 
-// acceptsObjects reports whether a station can receive objects. It does not check whether the station is drained.
+// acceptsObjects reports whether a station can receive new objects. It does not check whether the station is drained.
 func (n *Node) acceptsObjects(name id.Station) bool {
-	if name == n.me.Station {
-		return !n.ClockSkewed()
+	r := n.reportOf(name)
+	return n.fitnessOf(name, &r) >= caughtUp
+}
+
+// fitnessOf returns the stationLoad.best of a station with the given report. It does not check whether the station is drained.
+func (n *Node) fitnessOf(name id.Station, r *Report) fitness {
+	skewed, syncing := n.ClockSkewed(), false
+	if name != n.me.Station {
+		o := (*n.peers.Load())[name]
+		if o == nil || o.forwardLink.Load() == nil { // the peer may have died since its last heartbeat
+			return down
+		}
+		now := o.state()
+		if !now.active() || !now.lastHeartbeat.Serving {
+			return down
+		}
+		skewed, syncing = now.lastHeartbeat.ClockSkewed, r.Syncing
 	}
-	o := (*n.peers.Load())[name]
-	if o == nil || o.forwardLink.Load() == nil { // the peer may have died since its last heartbeat
-		return false
+	switch {
+	case r.Replicas.Default.Unwritable:
+		return complete
+	case skewed:
+		return writable
+	case syncing:
+		return willing
 	}
-	now := o.state()
-	return now.active() && now.lastHeartbeat.Serving && !now.lastHeartbeat.ClockSkewed && !now.lastHeartbeat.Report.Syncing
+	return intact
 }
 
 // reachable returns the stations that respond to this station or to one of its active peers.
@@ -140,6 +189,7 @@ type reason string
 
 const (
 	isDrained reason = "drained"
+	isFull    reason = "unable to write"
 	hasMore   reason = "more objects than its peers"
 	isBusy    reason = "busier than its peers"
 )
@@ -157,10 +207,13 @@ func (n *Node) runBalancer() {
 		k.homes = k.Registry.HomeCounts()
 		ctx, cancel := context.WithTimeout(n.ctx, leaderTimeout)
 		if err := k.takeOver(ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("cannot reassign the objects of an unreachable station; retrying", "error", err)
+			n.log.Warn("cannot reassign the objects of an unreachable station; retrying", "error", err) // health reports that station
+		}
+		if err := k.handOn(ctx); err != nil && n.ctx.Err() == nil {
+			n.log.Warn("cannot pass on the objects that are blocked or damaged; retrying", "error", err) // health reports them
 		}
 		if err := k.shed(ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("cannot move objects to peers; retrying", "reason", k.why, "error", err)
+			n.log.Warn("cannot move objects to peers; retrying", "reason", k.why, "error", err) // they keep running here
 		}
 		cancel()
 	}
@@ -200,43 +253,41 @@ func (k *balancer) takeOver(ctx context.Context) error {
 		return nil
 	}
 	k.log.Warn("reassigning the objects of unreachable stations", "stations", dead)
-	_, err := k.reassign(ctx, dead...)
-	return err
-}
-
-// reassign moves all objects from the given stations to the remaining stations, and returns the moved objects.
-func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Object, error) {
 	var objects []id.Object
-	for object, l := range n.Registry.Ownerships() {
-		if slices.Contains(stations, l.Home) {
+	for object, l := range k.Registry.Ownerships() {
+		if slices.Contains(dead, l.Home) {
 			objects = append(objects, object)
 		}
 	}
-	all := slices.DeleteFunc(n.stationLoads(n.Registry.HomeCounts()),
-		func(s stationLoad) bool { return !s.accepts || slices.Contains(stations, s.id) })
-	if len(all) == 0 {
-		all = []stationLoad{{id: n.me.Station, accepts: true}} // as a last resort, this station takes over the objects
-	}
-	return objects, n.move(ctx, objects, all)
+	// An object moves even if no station has a complete replica. Its new home then waits for one, and reports that to health.
+	return k.move(ctx, objects, k.stationLoads(k.homes), responds)
 }
 
-// evacuate moves all objects off a reachable station. It waits at most moveTimeout for the objects to open elsewhere,
-// because the station may not cooperate.
-func (n *Node) evacuate(ctx context.Context, station id.Station) error {
-	if n.restoring() {
-		return errRestoring()
+// handOn passes an object to a peer that can do better: one that can open it if this station cannot, or one whose replica is intact if this
+// station's is damaged. As a replica, this station is then repaired.
+func (k *balancer) handOn(ctx context.Context) error {
+	own := k.report(ctx).Replicas
+	if own.IsFlawless() || k.restoring() {
+		return nil
 	}
-	if err := n.Registry.SetDrained(ctx, station, true); err != nil {
-		return err
+	var blocked, damaged []id.Object
+	for object, l := range k.Registry.Ownerships() {
+		switch is := own.Of(object); {
+		case l.Home != k.me.Station:
+		case !l.IsOpen() && (is.Incomplete || is.Unwritable):
+			blocked = append(blocked, object)
+		case l.IsOpen() && is.Damaged && !own.UnknownLoss: // otherwise an intact replica may lack the same commits
+			damaged = append(damaged, object)
+		}
 	}
-	objects, err := n.reassign(ctx, station)
-	if err != nil {
-		return err
+	all := k.stationLoads(k.homes)
+	err := k.move(ctx, blocked, all, writable)
+	for i := range all {
+		if all[i].best >= writable { // even a drained station must lend its intact replica
+			all[i].best = intact
+		}
 	}
-	for end := time.Now().Add(moveTimeout); !n.allOpen(objects) && time.Now().Before(end) && ctx.Err() == nil; {
-		time.Sleep(minHeartbeatGap)
-	}
-	return nil
+	return errors.Join(err, k.move(ctx, damaged, all, intact))
 }
 
 // allOpen reports whether all of the objects are open on their homes.
@@ -247,10 +298,10 @@ func (n *Node) allOpen(objects []id.Object) bool {
 	})
 }
 
-// move distributes objects across the stations in batches, with one registry change per batch.
-func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad) error {
+// move distributes objects across the stations in batches, with one registry change per batch. See spread for least.
+func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad, least fitness) error {
 	slices.Sort(objects)
-	to := spread(objects, all)
+	to := spread(objects, all, least)
 	for some := range slices.Chunk(objects, maxMoveBatch) {
 		change := make(map[id.Object]id.Station, len(some))
 		for _, object := range some {
@@ -282,12 +333,24 @@ func (k *balancer) shed(ctx context.Context) error {
 		k.why, k.since, k.before = why, time.Now(), s.Calls()
 		return nil
 	}
-	if why == "" || why != isDrained && time.Since(k.since) < cmp.Or(k.opts.rebalanceDelay, rebalanceDelay) || !k.shedDone() {
+	delay, least := cmp.Or(k.opts.rebalanceDelay, rebalanceDelay), intact
+	switch why {
+	case isDrained:
+		delay, least = 0, willing
+	case isFull:
+		delay, least = k.takeoverDelay(), willing
+	}
+	if why == "" || time.Since(k.since) < delay || !k.shedDone() {
 		return nil
 	}
 	own := k.report(ctx)
-	objects := choose(why, k.uses(s.Calls()), own.work(), k.me.Station, all)
-	if why != isDrained && (why == isBusy || len(objects) == 0) {
+	movable := slices.DeleteFunc(k.uses(s.Calls()), func(u use) bool {
+		return !slices.ContainsFunc(to, func(s stationLoad) bool { // an intact object waits until a damaged replica has been repaired
+			return s.fitness(u.object) >= least && (!s.replicas.Of(u.object).Damaged || own.Replicas.Of(u.object).Damaged)
+		})
+	})
+	objects := choose(why, movable, own.work(), k.me.Station, all)
+	if why == isBusy || why == hasMore && len(objects) == 0 {
 		k.why = "" // restart the delay
 	}
 	if len(objects) == 0 {
@@ -295,7 +358,7 @@ func (k *balancer) shed(ctx context.Context) error {
 	}
 	k.log.Info("moving objects to peers", "reason", why, "objects", len(objects))
 	k.shedObjects, k.shedAt = objects, time.Now()
-	return k.move(ctx, objects, to)
+	return k.move(ctx, objects, to, least)
 }
 
 // reason returns why this station should shed objects, along with the candidate target stations. The reason is "" if no
@@ -306,11 +369,14 @@ func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
 		return "", nil
 	}
 	others := slices.Delete(slices.Clone(all), me, me+1)
-	if !slices.ContainsFunc(others, func(s stationLoad) bool { return s.accepts }) {
-		return "", nil
-	}
 	if s, _ := k.Registry.Station(k.me.Station); s.Drained {
 		return isDrained, others
+	}
+	if all[me].replicas.Default.Unwritable {
+		return isFull, others
+	}
+	if !slices.ContainsFunc(others, func(s stationLoad) bool { return s.accepts() }) {
+		return "", nil
 	}
 	if idle, much := overloaded(k.me.Station, all); much {
 		return isBusy, []stationLoad{idle}
@@ -336,7 +402,7 @@ func (k *balancer) uses(calls map[id.Object]uint64) []use {
 }
 
 // shedDone reports whether the last batch of shed objects is open on the new homes, or has timed out. This keeps a
-// station from shedding objects faster than its peers can open them.
+// station from shedding objects faster than its peers can open them. After a timeout, the next batch merely starts early.
 func (k *balancer) shedDone() bool {
 	return k.allOpen(k.shedObjects) || time.Since(k.shedAt) > moveTimeout
 }

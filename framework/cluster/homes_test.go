@@ -240,7 +240,7 @@ func TestNoMovesDuringRestore(t *testing.T) {
 	a.restoring.Store(true)
 	b := a.join()
 	testenv.Until(a.t, "the stations are connected", a.reaches("station2"))
-	for _, err := range []error{a.Move(t.Context(), "o00", "station2"), a.Remove(t.Context(), "station2")} {
+	for _, err := range []error{a.Move(t.Context(), "o00", "station2"), a.remove("station2")} {
 		if err == nil || errs.From(err).CodeOf() != model.Restoring {
 			t.Errorf("got %v, want a refusal because of the restore", err)
 		}
@@ -278,7 +278,7 @@ func TestRemove(t *testing.T) {
 	a.adopt(9)
 	b, c := a.join(), a.join()
 	testenv.Until(a.t, "the objects are balanced", a.hasCounts(3, 3, 3))
-	if err := a.Remove(t.Context(), "station2"); err != nil {
+	if err := a.remove("station2"); err != nil {
 		t.Fatal(err)
 	}
 	if n := a.Registry.HomeCounts()["station2"]; n != 0 || len(b.Registry.Stations()) == 0 {
@@ -286,7 +286,7 @@ func TestRemove(t *testing.T) {
 	}
 	c.stop()
 	testenv.Until(a.t, "the station is inactive", a.sees("station3", false))
-	if err := a.Remove(t.Context(), "station3"); err != nil {
+	if err := a.remove("station3"); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Until(a.t, "station1 has all objects", a.hasCounts(9))

@@ -33,4 +33,7 @@ type Member struct {
 	Drained bool          // the station hands over its objects and accepts no new ones
 	Syncing bool          // the station is still catching up with its peers after startup
 	Lag     time.Duration // age of the oldest change that the station has not replicated, as reported by the homes
+
+	Unwritable bool  // the station's storage refuses commits
+	Copied     int64 // see Report.Copied
 }

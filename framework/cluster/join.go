@@ -130,9 +130,10 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close()                                          //nolint:errcheck // the response was read, or the request has already failed
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })() // makes the pending read or write fail
-	_ = conn.SetDeadline(time.Now().Add(joinTimeout))           // if this fails, so does the write
+	defer conn.Close() //nolint:errcheck // the response was read, or the request has already failed
+	// Closing the connection makes the pending read or write fail.
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // if this fails, so does the write
 	a.Proof, err = proof(conn, s.Token, "joins")
 	if err != nil {
 		return nil, err

@@ -159,13 +159,13 @@ func TestKeys(t *testing.T) {
 		t.Error("dial accepted a peer with the wrong key")
 	}
 
-	if err := a.Remove(t.Context(), "station1"); !errs.Is(err, errs.Conflict) {
+	if err := a.remove("station1"); !errs.Is(err, errs.Conflict) {
 		t.Errorf("removing itself: got %v, want Conflict", err)
 	}
-	if err := a.Remove(t.Context(), "station9"); !errs.Is(err, errs.NotFound) {
+	if err := a.remove("station9"); !errs.Is(err, errs.NotFound) {
 		t.Errorf("removing an unknown station: got %v, want NotFound", err)
 	}
-	if err := a.Remove(t.Context(), "station2"); err != nil {
+	if err := a.remove("station2"); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Until(b.t, "its connections are closed", func() bool { return !b.canForward("station1") && !a.canForward("station2") })
@@ -191,7 +191,7 @@ func TestRemoved(t *testing.T) {
 	}
 	down.Close()
 	for _, m := range []*member{runs, down} {
-		if err := a.Remove(t.Context(), m.me.Station); err != nil {
+		if err := a.remove(m.me.Station); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -34,6 +35,7 @@ func (n *Node) Members() (c Info) {
 				now.active(), now.lastHeartbeat.Version, now.seen, now.location.Address, now.lastHeartbeat.Report
 		}
 		m.URL, m.CPU, m.Memory, m.Objects, m.Syncing = r.URL, r.CPU, r.Memory, r.Objects, r.Syncing
+		m.Unwritable, m.Copied = r.Replicas.Default.Unwritable, r.Copied
 		for station, lag := range r.Lags { // replication lag for the objects that s runs
 			lags[station] = max(lags[station], lag)
 		}
@@ -63,8 +65,11 @@ func (n *Node) IsHome(object id.Object) bool {
 
 // ConfirmHome returns nil at once, unless this station was recently paused for so long that its peers may have taken over. For the takeover
 // delay after such a pause, it waits for a lease as IsHome does. Once the delay has passed, the station counts as isolated and keeps its
-// objects. Errors: errs.Unavailable if the object runs elsewhere, or if the deadline passes or ctx ends first.
+// objects. Errors: errs.Unavailable if the object runs elsewhere, if this station was removed, or if the deadline passes or ctx ends first.
 func (n *Node) ConfirmHome(ctx context.Context, object id.Object, deadline time.Time) error {
+	if n.removed.Load() {
+		return errRemovedStation()
+	}
 	if n.isAwake() && time.Since(*n.resumed.Load()) >= n.takeoverDelay() {
 		return nil
 	}
@@ -76,10 +81,14 @@ func (n *Node) ConfirmHome(ctx context.Context, object id.Object, deadline time.
 	defer cancel()
 	for home == n.me.Station && !n.trustsRegistry(ctx) && timeutil.Sleep(ctx, minHeartbeatGap) {
 	}
-	if ctx.Err() != nil || n.Home(object) != n.me.Station {
+	if ctx.Err() != nil || n.Home(object) != n.me.Station || n.removed.Load() {
 		return model.MovingError(object)
 	}
 	return nil
+}
+
+func errRemovedStation() error {
+	return errs.New(errs.Unavailable, "home_down", "This station was removed from the cluster. Send the request to another station.")
 }
 
 // trustsRegistry tries once to get a lease after a pause. It reports whether that succeeded or is no longer necessary.
@@ -129,6 +138,7 @@ func (n *Node) hasLease(ctx context.Context) bool {
 	})
 	select {
 	case r := <-renewal:
+		// Without a leader, the caller refuses its work and health reports the cause.
 		return r.Err == nil && isWithin(r.Val.(time.Time), leaderTimeout) // a longer time means that the station was frozen during the sync
 	case <-ctx.Done():
 		return false

@@ -124,7 +124,8 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	}
 	conn := tls.Client(socket.New(raw), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()                                                                      // the handshake has already failed
+		_ = raw.Close() // the handshake has already failed
+
 		if len(protocols) > 1 && strings.HasSuffix(err.Error(), "no application protocol") { // crypto/tls does not export the alert's type
 			err = errIncompatible(own.Leaf, nil, at)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -29,12 +30,41 @@ const (
 	minImbalance = 3
 )
 
+// fitness grades a station as the next home of an object. Each grade implies the ones before it.
+type fitness int
+
+const (
+	down     fitness = iota
+	responds         // the station serves its peers
+	complete         // its replica is complete
+	writable         // it can write to that replica
+	willing          // it is not drained, and its clock is right
+	caughtUp         // it has finished syncing since it started
+	intact           // its replica has lost no data
+)
+
 // stationLoad is the state of a station as input to a placement decision.
 type stationLoad struct {
-	id      id.Station
-	accepts bool // the station can receive objects
-	homes   int  // number of objects that the station runs
-	load    float64
+	id       id.Station
+	best     fitness // the station's fitness for an object whose replica has no fault of its own
+	homes    int     // number of objects that the station runs
+	load     float64
+	replicas replica.Status
+}
+
+// accepts reports whether the station can receive new objects.
+func (s *stationLoad) accepts() bool { return s.best >= caughtUp }
+
+func (s *stationLoad) fitness(object id.Object) fitness {
+	switch is := s.replicas.Of(object); {
+	case is.Incomplete:
+		return min(s.best, responds)
+	case is.Unwritable:
+		return min(s.best, complete)
+	case is.Damaged:
+		return min(s.best, caughtUp)
+	}
+	return s.best
 }
 
 // work returns the part of a station's load that is caused by calls to its objects.
@@ -46,19 +76,20 @@ func (r *Report) load() float64 { return r.work() + 0.4*r.Memory }
 // smooth returns an exponential moving average of the load, so that a brief spike does not move objects.
 func smooth(load, measured float64) float64 { return load + (measured-load)/10 }
 
-// spread assigns each object to one of the stations that accept objects. A fully loaded station gets half as many objects as an
-// idle station. The result is empty if no station accepts objects.
-func spread(objects []id.Object, all []stationLoad) map[id.Object]id.Station {
-	targets := slices.DeleteFunc(slices.Clone(all), func(s stationLoad) bool { return !s.accepts })
+// spread assigns each object to one of the stations that are fittest for it. A fully loaded station gets half as many objects as an
+// idle station. The result omits the objects for which no station has the least fitness.
+func spread(objects []id.Object, all []stationLoad, least fitness) map[id.Object]id.Station {
+	targets := slices.Clone(all)
 	to := make(map[id.Object]id.Station, len(objects))
 	for _, object := range objects {
-		if len(targets) == 0 {
-			break
+		if !slices.ContainsFunc(targets, func(s stationLoad) bool { return s.fitness(object) >= least }) {
+			continue
 		}
 		best := &targets[0]
 		for i := range targets {
-			if targets[i].weight() < best.weight() {
-				best = &targets[i]
+			s := &targets[i]
+			if cmp.Or(cmp.Compare(s.fitness(object), best.fitness(object)), cmp.Compare(best.weight(), s.weight())) > 0 {
+				best = s
 			}
 		}
 		best.homes++
@@ -85,10 +116,10 @@ func idleFirst(a, b use) int {
 func excess(me id.Station, all []stationLoad, begun bool) int {
 	mine, least, total, targets := 0, math.MaxInt, 0, 0
 	for _, s := range all {
-		if s.accepts && s.id == me {
+		if s.accepts() && s.id == me {
 			mine = s.homes
 		}
-		if s.accepts {
+		if s.accepts() {
 			targets++
 			total += s.homes
 			least = min(least, s.homes)
@@ -110,7 +141,7 @@ func overloaded(me id.Station, all []stationLoad) (to stationLoad, much bool) {
 	var most stationLoad
 	to.load = math.Inf(1)
 	for _, s := range all {
-		if s.accepts && s.load < to.load {
+		if s.accepts() && s.load < to.load {
 			to = s
 		}
 		if most.id == "" || s.load > most.load {

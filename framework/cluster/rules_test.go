@@ -56,6 +56,10 @@ func numbered(n int) []id.Object {
 	return objects
 }
 
+func at(name id.Station, best fitness, homes int, load float64) stationLoad {
+	return stationLoad{id: name, best: best, homes: homes, load: load}
+}
+
 func TestSpread(t *testing.T) {
 	t.Parallel()
 	objects := numbered(12)
@@ -64,16 +68,16 @@ func TestSpread(t *testing.T) {
 		want map[id.Station]int
 	}{
 		"even": {
-			[]stationLoad{{"a", true, 0, 0}, {"b", true, 0, 0}, {"c", true, 0, 0}},
+			[]stationLoad{at("a", intact, 0, 0), at("b", intact, 0, 0), at("c", intact, 0, 0)},
 			map[id.Station]int{"a": 4, "b": 4, "c": 4},
 		},
-		"one is busy":      {[]stationLoad{{"a", true, 0, 100}, {"b", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 8}},
-		"one has more":     {[]stationLoad{{"a", true, 10, 0}, {"b", true, 0, 0}}, map[id.Station]int{"a": 1, "b": 11}},
-		"only one accepts": {[]stationLoad{{"a", false, 0, 0}, {"b", true, 90, 90}}, map[id.Station]int{"b": 12}},
-		"none accepts":     {[]stationLoad{{"a", false, 0, 0}}, map[id.Station]int{}},
+		"one is busy":      {[]stationLoad{at("a", intact, 0, 100), at("b", intact, 0, 0)}, map[id.Station]int{"a": 4, "b": 8}},
+		"one has more":     {[]stationLoad{at("a", intact, 10, 0), at("b", intact, 0, 0)}, map[id.Station]int{"a": 1, "b": 11}},
+		"only one accepts": {[]stationLoad{at("a", down, 0, 0), at("b", intact, 90, 90)}, map[id.Station]int{"b": 12}},
+		"none accepts":     {[]stationLoad{at("a", down, 0, 0)}, map[id.Station]int{}},
 	} {
 		got := map[id.Station]int{}
-		for _, to := range spread(objects, c.all) {
+		for _, to := range spread(objects, c.all, intact) {
 			got[to]++
 		}
 		if !maps.Equal(got, c.want) {
@@ -98,15 +102,15 @@ func TestExcess(t *testing.T) {
 		{50, 35, true, 10},
 		{30, 60, true, 0},
 	} {
-		all := []stationLoad{{"a", true, c.mine, 0}, {"b", true, c.others, 0}, {"c", true, c.others, 0}, {"d", false, 1000, 0}}
+		all := []stationLoad{at("a", intact, c.mine, 0), at("b", intact, c.others, 0), at("c", intact, c.others, 0), at("d", down, 1000, 0)}
 		if got := excess("a", all, c.begun); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}
-	if got := excess("a", []stationLoad{{"a", true, 6, 0}, {"b", true, 6, 0}, {"c", true, 0, 0}}, false); got != 2 {
+	if got := excess("a", []stationLoad{at("a", intact, 6, 0), at("b", intact, 6, 0), at("c", intact, 0, 0)}, false); got != 2 {
 		t.Errorf("with an empty peer: excess = %d, want 2", got)
 	}
-	if got := excess("d", []stationLoad{{"d", false, 1000, 0}}, false); got != 0 {
+	if got := excess("d", []stationLoad{at("d", down, 1000, 0)}, false); got != 0 {
 		t.Errorf("when no station accepts objects: excess = %d, want 0", got)
 	}
 }
@@ -114,7 +118,7 @@ func TestExcess(t *testing.T) {
 func TestOverloaded(t *testing.T) {
 	t.Parallel()
 	all := func(a, b, c float64) []stationLoad {
-		return []stationLoad{{"a", true, 1, a}, {"b", true, 1, b}, {"c", true, 1, c}}
+		return []stationLoad{at("a", intact, 1, a), at("b", intact, 1, b), at("c", intact, 1, c)}
 	}
 	for _, c := range []struct {
 		all  []stationLoad
@@ -124,7 +128,7 @@ func TestOverloaded(t *testing.T) {
 		{all(29, 10, 20), ""},
 		{all(30, 10, 31), ""}, // station c sheds objects instead
 		{all(10, 30, 30), ""},
-		{[]stationLoad{{"a", true, 1, 90}, {"b", false, 1, 0}}, ""},
+		{[]stationLoad{at("a", intact, 1, 90), at("b", down, 1, 0)}, ""},
 	} {
 		to, much := overloaded("a", c.all)
 		if much != (c.want != "") || much && to.id != c.want {
@@ -166,7 +170,7 @@ func TestNoPingPong(t *testing.T) {
 	}
 	moves := map[id.Object]int{}
 	for range 100 {
-		all := []stationLoad{{id: "a", accepts: true}, {id: "b", accepts: true}, {id: "c", accepts: true}}
+		all := []stationLoad{{id: "a", best: intact}, {id: "b", best: intact}, {id: "c", best: intact}}
 		for object, home := range homes {
 			all[home[0]-'a'].load += float64(calls[object]) / 30
 		}
@@ -204,7 +208,7 @@ func TestRebalancingConverges(t *testing.T) {
 		all := make([]stationLoad, 2+r.IntN(6))
 		total, moved := 0, 0
 		for i := range all {
-			all[i] = stationLoad{id: id.Station(rune('a' + i)), accepts: true, homes: r.IntN(100), load: 0}
+			all[i] = stationLoad{id: id.Station(rune('a' + i)), best: intact, homes: r.IntN(100), load: 0}
 			total += all[i].homes
 		}
 		for range 10 {
@@ -213,7 +217,7 @@ func TestRebalancingConverges(t *testing.T) {
 				shed := excess(all[i].id, was, false)
 				moved += shed
 				all[i].homes -= shed
-				for _, to := range spread(numbered(shed), slices.Delete(slices.Clone(was), i, i+1)) {
+				for _, to := range spread(numbered(shed), slices.Delete(slices.Clone(was), i, i+1), intact) {
 					all[slices.IndexFunc(all, func(s stationLoad) bool { return s.id == to })].homes++
 				}
 			}
@@ -231,7 +235,7 @@ func TestRebalancingConverges(t *testing.T) {
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
-	all := []stationLoad{{"a", true, 8, 0}, {"b", true, 0, 0}}
+	all := []stationLoad{at("a", intact, 8, 0), at("b", intact, 0, 0)}
 	uses := []use{{"busy", 9}, {"unused", 0}, {"less", 2}, {"never", 0}}
 	for _, c := range []struct {
 		why  reason

@@ -133,27 +133,6 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 	return err == nil && h.Follows
 }
 
-// Remove permanently removes a station from the cluster. Other stations take over its objects; if the station is reachable, the
-// takeover happens before the removal. Errors: errs.NotFound; errs.Conflict if a station tries to remove itself; errs.Unavailable
-// without a leader, or if the station is reachable and a restore is running.
-func (n *Node) Remove(ctx context.Context, station id.Station) error {
-	if station == n.me.Station {
-		return errs.New(errs.Conflict, "cannot_remove_self",
-			"A station cannot remove itself. To remove %q, send the request to another station.", station)
-	}
-	if slices.Contains(n.Active(), station) {
-		if err := n.evacuate(ctx, station); err != nil {
-			return err
-		}
-	}
-	if o := n.leader(ctx); o != nil && o.id == station {
-		if err := n.remote.yield(ctx, station, struct{}{}); err != nil {
-			return err
-		}
-	}
-	return n.Registry.RemoveStation(ctx, station)
-}
-
 // transferLeadership transfers leadership to the requesting station.
 func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) error {
 	status := n.status(ctx)

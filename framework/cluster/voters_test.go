@@ -43,7 +43,7 @@ func TestVoters(t *testing.T) {
 	if err := a.reconcileVoters(t.Context()); err != nil || voters() != 3 {
 		t.Errorf("an unreachable station lost its vote (error %v)", err)
 	}
-	if err := b.Remove(t.Context(), "station3"); err != nil {
+	if err := b.remove("station3"); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Until(a.t, "one of two members is a voter", func() bool { return voters() == 1 && len(a.consensus.voters()) == 2 })
@@ -57,7 +57,7 @@ func TestLeaderIsRemoved(t *testing.T) {
 	testenv.Until(b.t, "station2 is a member", func() bool {
 		return len(a.consensus.voters()) == 2 && a.canForward("station2") && b.canForward("station1")
 	})
-	if err := b.Remove(t.Context(), "station1"); err != nil {
+	if err := b.remove("station1"); err != nil {
 		t.Fatal(err)
 	}
 	testenv.Until(b.t, "station2 is the only member",

@@ -395,8 +395,11 @@ func TestMoveDuringSlowCalls(t *testing.T) {
 	await(t, p.began)
 	writes := m.start("c", "POST")
 	await(t, p.began)
-	if tip, err := m.Yield(t.Context(), "c"); err != nil || tip.Position != lineage.At(1, 2) {
-		t.Errorf("Yield returned %+v, %v; want position 1/2", tip, err)
+	if err := m.Yield(t.Context(), "c"); err != nil {
+		t.Error(err)
+	}
+	if tip, err := m.Tip(t.Context(), "c"); err != nil || tip.Position != lineage.At(1, 2) {
+		t.Errorf("Tip returned %+v, %v; want position 1/2", tip, err)
 	}
 	close(p.end)
 	if o := await(t, reads); o.err != nil || count(t, o.result) != 1 {

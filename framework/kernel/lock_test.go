@@ -193,8 +193,7 @@ func TestDeleteAndMoveWaitForTheLock(t *testing.T) {
 	operations := map[string]func(*station) error{
 		"delete": func(s *station) error { return s.Delete(context.Background(), "shop") },
 		"move": func(s *station) error {
-			_, err := s.Yield(context.Background(), "shop")
-			return err
+			return s.Yield(context.Background(), "shop")
 		},
 	}
 	for name, operation := range operations {

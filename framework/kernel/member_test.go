@@ -291,7 +291,7 @@ func TestYield(t *testing.T) {
 
 	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := m.Yield(short, "slow"); err == nil {
+	if err := m.Yield(short, "slow"); err == nil {
 		t.Error("Yield did not wait for the running call")
 	}
 	wantCode(t, await(t, waits).err, "object_moving")
@@ -302,7 +302,10 @@ func TestYield(t *testing.T) {
 
 	yielded := make(chan lineage.Tip, 1)
 	go func() {
-		tip, err := m.Yield(context.Background(), "slow")
+		if err := m.Yield(context.Background(), "slow"); err != nil {
+			t.Error(err)
+		}
+		tip, err := m.Tip(context.Background(), "slow")
 		if err != nil {
 			t.Error(err)
 		}

@@ -105,7 +105,7 @@ func TestMoveKeepsErrors(t *testing.T) {
 		t.Fatal(got)
 	}
 	for _, name := range []id.Object{"healthy", "broken"} {
-		if _, err := s.Yield(t.Context(), name); err != nil {
+		if err := s.Yield(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 	}

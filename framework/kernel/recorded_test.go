@@ -93,7 +93,7 @@ func TestMoveClearsRecentCalls(t *testing.T) {
 	if got := m.recorded(t, "c"); len(got) != 1 {
 		t.Fatalf("recorded: %q", got)
 	}
-	if _, err := m.Yield(t.Context(), "c"); err != nil {
+	if err := m.Yield(t.Context(), "c"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := m.call("c", "GET"); err == nil {

@@ -21,7 +21,8 @@ type Part struct {
 	More     bool                  // another part follows, starting at To
 	Diverged bool                  // the receiver has commits that the sender lacks; the only other field set is To, the sender's tip
 
-	Forgotten hlc.Time // tombstones up to this stamp were dropped, see lineage.Tip.Misses
+	Forgotten hlc.Time         // tombstones up to this stamp were dropped, see lineage.Tip.Misses
+	Loaded    lineage.Position // changes after this position come from memory, so damage in storage has not affected them
 }
 
 // partOverhead is the number of bytes that each change and log entry adds to the size of a Part.
@@ -114,7 +115,7 @@ func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	if err := p.readLog(ctx); err != nil || p.More {
 		return err
 	}
-	p.Forgotten = o.live.info.Forgotten
+	p.Forgotten, p.Loaded = o.live.info.Forgotten, o.live.loaded
 	p.State, p.More = o.live.state.ChangedSince(p.To, p.room, func(c *storage.StateChange) int {
 		return len(c.Key) + len(c.Value) + partOverhead
 	})

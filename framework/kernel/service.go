@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -73,10 +72,10 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	}
 }
 
-// Yield stops an object and its instances so that another station can run them, and returns the object's final tip. Until the next Open,
-// queued and new calls return errs.Unavailable (object_moving). Yield waits until running calls have finished and their
-// commits are durable. If ctx is done first, Yield returns an error and the object stays stopped.
-func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
+// Yield stops an object and its instances so that another station can run them. Until the next Open, queued and new calls return
+// errs.Unavailable (object_moving). Yield waits until running calls have finished and their commits are durable, and loads nothing. If ctx
+// is done first, Yield returns an error and the object stays stopped.
+func (d *Dispatcher) Yield(ctx context.Context, name id.Object) error {
 	o := d.locked(name)
 	o.state, o.since = stateYielded, time.Now()
 	o.hub.CloseListeners()
@@ -89,10 +88,10 @@ func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, er
 	}
 	for _, o := range working {
 		if err := d.quiesce(ctx, o.id); err != nil {
-			return lineage.Tip{}, err
+			return err
 		}
 	}
-	return d.Tip(ctx, name)
+	return nil
 }
 
 // refuseWriters fails the queued tasks of a yielded object that may write.

@@ -71,7 +71,7 @@ func openLog(file string) (_ *raftboltdb.BoltStore, err error) {
 // readPages visits every key of an existing log. Opening the log for writing does that in another goroutine, where a panic is fatal.
 func readPages(file string) error {
 	if info, err := os.Stat(file); err != nil || info.Size() == 0 {
-		return nil //nolint:nilerr // opening the log for writing creates it, or reports the error
+		return nil // opening the log for writing creates it, or reports the error
 	}
 	db, err := bbolt.Open(file, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
 	if err != nil {

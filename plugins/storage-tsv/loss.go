@@ -70,6 +70,13 @@ func (l *losses) count(of owner) int {
 	return len(l.byOwner[of])
 }
 
+// isAccepted reports whether the loss of a file's content has been accepted.
+func (l *losses) isAccepted(of owner, file string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.byOwner[of][file].status == acceptedContent
+}
+
 // missingCommits takes the place of a file name in the record of commits that the journal has lost.
 const missingCommits = "journal"
 

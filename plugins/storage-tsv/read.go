@@ -344,6 +344,10 @@ func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (
 		s.reportBadContent(o, fileKind, o.filePath(g.Name), why)
 		s.noteLoss(of, o.filePath(g.Name), lostContent,
 			fmt.Sprintf("the file %q of %s is missing or damaged", g.Name, text.AppendTime(nil, g.Time)))
+		if s.losses.isAccepted(of, o.filePath(g.Name)) {
+			return errs.New(errs.Corrupt, storage.CodeLossAccepted,
+				"File %q of object %q is damaged. Replace it, or delete it.", g.Name, o.id)
+		}
 		return errs.New(errs.Corrupt, "", "File %q of object %q is damaged: %s. "+
 			"If you edited %s on purpose, update the size and hash in the last line for that file in %s, and remove that line's checksum.",
 			g.Name, o.id, why, o.filePath(g.Name), o.table(fileKind).name)

@@ -48,8 +48,9 @@ type Station struct {
 	Shards         *int           `json:"shards,omitzero"` // only on shared storage
 	TakingOver     int            `json:"taking_over"`     // number of objects that are still moving to this station
 	IsDrained      bool           `json:"is_drained"`
-	IsSyncing      bool           `json:"is_syncing"`  // the station is still catching up after startup
-	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that this station has not yet replicated
+	IsSyncing      bool           `json:"is_syncing"`            // the station is still catching up after startup
+	CopiedBytes    int64          `json:"copied_bytes,omitzero"` // copied since startup, to catch up or to take over objects
+	LagSeconds     float64        `json:"lag_seconds"`           // age of the oldest change that this station has not yet replicated
 }
 
 // StationMetrics reports the load on a station's machine.
@@ -74,7 +75,7 @@ type JoinToken struct {
 // RemoveRequest removes a station from the cluster permanently.
 type RemoveRequest struct {
 	StationID id.Station `json:"station_id"`
-	Force     bool       `json:"force,omitzero"` // remove the station even if it holds conflicts
+	Force     bool       `json:"force,omitzero"` // remove the station even if conflicts or the data of objects are lost with it
 }
 
 // DrainRequest moves all objects away from a station.

@@ -164,6 +164,9 @@ type Usage struct {
 type Replica struct {
 	StationID      id.Station `json:"station_id"`
 	MissingCommits *uint64    `json:"missing_commits,omitzero"` // omitted if the station has not reported its position
+	IsIncomplete   bool       `json:"is_incomplete,omitzero"`   // the first copy has not finished
+	IsDamaged      bool       `json:"is_damaged,omitzero"`      // the replica has lost data
+	IsUnwritable   bool       `json:"is_unwritable,omitzero"`   // the station cannot write to the replica
 }
 
 // SourceRequest is a script to save, test or use as the draft of a dry run.

@@ -27,7 +27,8 @@ var _ Cluster = (*Member)(nil)
 // Report returns the load and the replication lag that this station sends to its peers.
 func (m *Member) Report(ctx context.Context) cluster.Report {
 	r := m.Load(ctx)
-	r.Syncing = !m.Replicator.SyncProgress().Done
+	progress := m.Replicator.SyncProgress()
+	r.Syncing, r.Copied, r.Replicas = !progress.Done, progress.Bytes, m.Replicator.Status()
 	r.Lags = map[id.Station]time.Duration{}
 	for station, lag := range m.Replicator.Lag() {
 		r.Lags[station] = lag.Time
@@ -109,13 +110,18 @@ func (m *Member) Token() (string, error) {
 }
 
 // Remove implements Cluster.
-func (m *Member) Remove(ctx context.Context, station id.Station, force bool) error {
+func (m *Member) Remove(ctx context.Context, station id.Station, force bool) ([]id.Object, error) {
 	if !force && slices.Contains(m.Node.Active(), station) {
-		if err := m.Replicator.CheckRemovable(ctx, station); err != nil {
-			return err
+		if err := m.Replicator.CheckNoConflicts(ctx, station); errs.Is(err, errs.Conflict) { // CheckRemovable repeats this after the drain
+			return nil, err
 		}
 	}
-	return m.Node.Remove(ctx, station)
+	return m.Node.Remove(ctx, station, force, func(ctx context.Context) error { return m.Replicator.CheckRemovable(ctx, station) })
+}
+
+// AcceptIncomplete implements Cluster.
+func (m *Member) AcceptIncomplete(ctx context.Context, only id.Object) []storage.Loss {
+	return m.Replicator.AcceptIncomplete(ctx, only)
 }
 
 // Recover implements Cluster.

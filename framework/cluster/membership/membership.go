@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Cluster is the cluster as one station sees it. Implementations are safe for concurrent use.
@@ -55,8 +57,11 @@ type Cluster interface {
 	Bootstrap(ctx context.Context, listen, advertise string) error
 	// Token returns the secret that other stations use to join.
 	Token() (string, error)
-	// Remove permanently removes another station. Unless force is set, it refuses a reachable station that holds conflicts.
-	Remove(ctx context.Context, station id.Station, force bool) error
+	// Remove drains another station and removes it permanently. Unless force is set, it refuses if conflicts or the data of objects would
+	// be lost. It returns those objects. ctx need not have a deadline.
+	Remove(ctx context.Context, station id.Station, force bool) (lost []id.Object, err error)
+	// AcceptIncomplete opens this station's objects that lack a complete replica, or only the given one. It returns their losses.
+	AcceptIncomplete(ctx context.Context, only id.Object) []storage.Loss
 	// Recover restarts this station as the only voter, after the other voters were lost.
 	Recover() error
 
@@ -132,6 +137,7 @@ type Replica struct {
 	Station id.Station
 	Known   bool   // the station responded; otherwise Missing is meaningless
 	Missing uint64 // number of the home's commits that the replica does not have yet
+	replica.Condition
 }
 
 // Move is a request to change an object's home.

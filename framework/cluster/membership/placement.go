@@ -27,7 +27,7 @@ func (m *Member) Placement(ctx context.Context, object id.Object) Placement {
 		}
 		c := Replica{Station: s.ID}
 		if own, responded := at[s.ID]; responded && known {
-			c.Known, c.Missing = true, own.Missing(newest)
+			c.Known, c.Missing, c.Condition = true, own.Missing(newest), own.Condition
 		}
 		home.Replicas = append(home.Replicas, c)
 	}

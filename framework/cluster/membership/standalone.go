@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Standalone implements Cluster for a station without peers. Such a station is its own leader and the home of every object.
@@ -89,7 +90,12 @@ func (s *Standalone) Drain(context.Context, id.Station, bool) error { return err
 func (s *Standalone) Token() (string, error) { return "", errNoCluster() }
 
 // Remove always fails, because the station is not in a cluster.
-func (s *Standalone) Remove(context.Context, id.Station, bool) error { return errNoCluster() }
+func (s *Standalone) Remove(context.Context, id.Station, bool) ([]id.Object, error) {
+	return nil, errNoCluster()
+}
+
+// AcceptIncomplete returns nil, because the station has no replicas.
+func (s *Standalone) AcceptIncomplete(context.Context, id.Object) []storage.Loss { return nil }
 
 // Recover always fails, because the station is not in a cluster.
 func (s *Standalone) Recover() error { return errNoCluster() }

@@ -1,7 +1,6 @@
 package replication_test
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/rpc"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -30,7 +30,7 @@ func TestRequestBeforeScan(t *testing.T) {
 	fresh := replication.New(replication.Options{
 		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
 		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, RPC: rpc.New("s2", s2.send), Log: slog.New(slog.DiscardHandler),
-		Policy: s2.Policy,
+		Policy: s2.Policy, Ledger: s2.Ledger, Writable: s2.Writable,
 	})
 	requested := make(chan struct{}, 1)
 	n.mu.Lock()
@@ -47,15 +47,9 @@ func TestRequestBeforeScan(t *testing.T) {
 	s3.cutOff(false)
 	n.move("s3", "counter")
 	<-requested
-	ctx, stop := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() { ended <- fresh.Run(ctx) }()
+	defer timeutil.Background(t.Context(), fresh.Run)()
 	testenv.Until(n.t, "s3 runs the object", func() bool { return s3.set("counter", "other", "1") == nil })
 	if got := s3.dump("counter"); !strings.Contains(got, "\nn 50 ") {
 		t.Errorf("s3 continued from an old state although s2 had the latest one:\n%s", got)
-	}
-	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
 	}
 }

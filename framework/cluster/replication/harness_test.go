@@ -99,6 +99,16 @@ func (d *disk) Boot(ctx context.Context) (storage.Boot, error) {
 
 func (*disk) Up() bool { return true }
 
+// ledgerDisk is the storage that the kernel uses.
+type ledgerDisk struct {
+	*disk
+	ledger *replication.Ledger
+}
+
+func (d ledgerDisk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
+	return d.ledger.Load(ctx, object)
+}
+
 // noScript is a placeholder program. In these tests, objects change only through operator edits.
 type noScript struct{ kerneltest.Program }
 
@@ -163,14 +173,17 @@ func (n *network) join(name id.Station) *station {
 	}
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience // a large commit can take many seconds on a busy machine
+	ledger := replication.OpenLedger(filepath.Join(n.t.TempDir(), "replicas.json"), s.disk)
 	s.Dispatcher = kerneltest.New(n.t, kernel.Options{
-		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: limits, Boot: boot.Number,
+		Station: name, Store: ledgerDisk{s.disk, ledger}, Clock: hlc.NewClock(n.now, boot.High),
+		Log: log, Limits: limits, Boot: boot.Number,
 		StartEpoch: func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
 	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
 		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, RPC: rpc.New(name, s.send), Log: log,
+		Ledger: ledger, Writable: func() bool { return true },
 		Policy: func(id.Object) (*instance.Policy, error) { return nil, nil },
 	})
 	s.serve = s.RPC.Serve
@@ -180,11 +193,7 @@ func (n *network) join(name id.Station) *station {
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
 	tasks.Go(func() { s.registry.Run(ctx) })
-	tasks.Go(func() {
-		if err := s.Run(ctx); err != nil {
-			n.t.Error(err)
-		}
-	})
+	tasks.Go(func() { s.Run(ctx) })
 	n.t.Cleanup(func() {
 		cancel()
 		tasks.Wait()
@@ -407,6 +416,14 @@ func (s *station) position(object id.Object) lineage.Position {
 		return 0
 	}
 	return lineage.PositionOf(infos[0])
+}
+
+func (s *station) ownConflicts() []replication.Conflict {
+	all, err := s.LocalConflicts()
+	if err != nil {
+		s.net.t.Error(err)
+	}
+	return all
 }
 
 func (s *station) editor() dataedit.Editor { return dataedit.Editor{Kernel: s.Dispatcher} }

@@ -94,7 +94,7 @@ func TestReplicaAheadOfIdleHome(t *testing.T) {
 				late.cut.Store(false)
 				time.Sleep(5 * time.Second)
 				late.link.Connect()
-				testenv.Until(n.t, "s3 has a conflict", func() bool { return len(late.LocalConflicts()) == 1 })
+				testenv.Until(n.t, "s3 has a conflict", func() bool { return len(late.ownConflicts()) == 1 })
 			})
 		})
 	}

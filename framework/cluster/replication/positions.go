@@ -54,7 +54,7 @@ func (c *Replicator) compare(home id.Station) {
 // positionsResponse is the response to the request that compare sends.
 type positionsResponse struct {
 	At  map[id.Object]lineage.CommitID `json:"at"`
-	All bool                           `json:"all"` // the station has started an epoch for each of its objects
+	All bool                           `json:"all"` // the station has opened each of its objects that can be opened
 }
 
 func (c *Replicator) positions(context.Context, id.Station, struct{}) (positionsResponse, error) {
@@ -68,7 +68,7 @@ func (c *Replicator) positions(context.Context, id.Station, struct{}) (positions
 		}
 		if o := c.objects[name]; o != nil && o.open {
 			a.At[name] = o.at
-		} else {
+		} else if s := c.starts[name]; s == nil || !s.isBlocked() { // one object must not keep a peer from finishing its sync
 			a.All = false
 		}
 	}

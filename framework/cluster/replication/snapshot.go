@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -66,25 +65,28 @@ func (s *snapshot) clear() {
 	s.file, s.sizes = nil, nil
 }
 
-// install replaces the replica with the staged parts and the final part, unless a later home has asked this station to stop.
+// install replaces the replica with the staged parts, the final part and their losses, unless checkEpoch fails.
 // The caller holds the pulling lock.
-func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
+func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit, losses []storage.Loss) error {
 	object := last.Object
 	unlock, err := c.lockWriting(ctx, object)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	now := c.objectState(object)
-	if epoch < now.yielded {
-		return model.MovingError(object)
+	if err := c.checkEpoch(object, epoch); err != nil {
+		return err
 	}
+	now := c.objectState(object)
 	position := lineage.Position(last.Position)
 	download := lineage.Replica{Position: position, Timelines: lineage.ParseTimelines(last.Timelines, position)}
 	if now.at != s.replaces || !download.Contains(s.includes) {
 		return errs.New(errs.Unavailable, "", "The history of the object %q changed during replication.", object)
 	}
 	err = c.resetLocked(ctx, object)
+	if err == nil {
+		err = c.inherit(ctx, losses...)
+	}
 	if err != nil {
 		return err
 	}
@@ -104,7 +106,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 			return err
 		}
 	}
-	if position == 0 && object.IsInstance() {
+	if position == 0 && object.IsInstance() && len(losses) == 0 {
 		return c.Dispatch.Purge(ctx, object, lineage.CommitID{})
 	}
 	if position == 0 { // the sending station has no data

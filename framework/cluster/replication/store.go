@@ -55,7 +55,7 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	_ = all.Wait() // never fails: objects that were not stored are scheduled to catch up
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return storeResponse{Behind: c.pulls.behind[from]}, nil
+	return storeResponse{Behind: c.pulls.behind[from], Full: !c.found.writable}, nil
 }
 
 // storeOne stores commits for one object. epoch is the last commit's epoch. It returns false if the replica has to catch
@@ -109,12 +109,16 @@ func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint6
 
 // write appends a commit to the replica. The caller holds the writing lock.
 func (c *Replicator) write(ctx context.Context, object id.Object, before lineage.CommitID, commit storage.Commit) error {
+	if err := c.Ledger.create(); err != nil {
+		return err
+	}
 	if err := c.Dispatch.ApplyCommit(ctx, object, before, commit); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.setHead(object, commitIDAfter(before.Timeline, &commit))
+	c.object(object) // keeps an instance listed while it has only parts; see discardParts
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
@@ -31,6 +32,7 @@ var errFinishing = errors.New("the object is finishing its jobs")
 // Head describes a replica to another station.
 type Head struct {
 	lineage.CommitID
+	replica.Condition
 	Instances bool   `json:"instances,omitzero"` // the station has instances of this script
 	Synced    uint64 `json:"synced,omitzero"`    // see object.synced
 }
@@ -39,14 +41,25 @@ type Head struct {
 // its station has caught up with the script's instances.
 func (h Head) Missing(home Head) uint64 {
 	n := home.Position.Number() - min(home.Position.Number(), h.Position.Number())
-	if h.Timeline != home.Timeline || home.Instances && h.Synced < home.Synced {
+	if h.Incomplete || h.Timeline != home.Timeline || home.Instances && h.Synced < home.Synced {
 		n = max(n, 1)
 	}
 	return n
 }
 
 func (c *Replicator) describe(object id.Object, at lineage.CommitID) Head {
-	return Head{CommitID: at, Instances: lister{c}.count(object) > 0, Synced: c.objectState(object).synced}
+	return Head{at, c.condition(object.Script()), lister{c}.count(object) > 0, c.objectState(object).synced}
+}
+
+// furthest is like lineage.Furthest, but prefers a station whose replica has no fault.
+func furthest(replicas map[id.Station]lineage.CommitID, stations map[id.Station]Head) (id.Station, lineage.CommitID) {
+	best, at := lineage.Furthest(replicas)
+	for _, station := range slices.Sorted(maps.Keys(replicas)) {
+		if replicas[station] == at && stations[station].Condition == (replica.Condition{}) {
+			return station, at
+		}
+	}
+	return best, at
 }
 
 func anySynced(stations map[id.Station]Head, epoch uint64) bool {
@@ -84,7 +97,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 		}
 		timeutil.Sleep(ctx, yieldTimeout/10)
 		switch now, _ := c.Registry.Ownership(object); {
-		case l.IsOpen() && ctx.Err() != nil:
+		case l.IsOpen() && ctx.Err() != nil: // commits that only a silent peer has become a conflict, and checkComplete covers the rest
 			return replicas, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
@@ -183,12 +196,18 @@ func (c *Replicator) yieldOne(ctx context.Context, object id.Object, epoch uint6
 	}
 	o.yielded = epoch
 	c.mu.Unlock()
-	tip, err := c.Dispatch.Yield(ctx, object)
-	if err != nil {
+	if err := c.Dispatch.Yield(ctx, object); err != nil {
 		return lineage.CommitID{}, err
 	}
+	tip, err := c.Dispatch.Tip(ctx, object)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o.open, o.at = false, tip.CommitID()
+	switch {
+	case err == nil:
+		o.at = tip.CommitID()
+	case c.found.writable: // otherwise storage may never return, and Committed has seen every commit that was acknowledged
+		return lineage.CommitID{}, err
+	}
+	o.open = false
 	return o.at, nil
 }

@@ -31,8 +31,7 @@ func TestResetReplica(t *testing.T) {
 	b.Has("a")
 	reset := func() {
 		t.Helper()
-		_, err := b.Kernel.Yield(t.Context(), "a")
-		b.Must(err)
+		b.Must(b.Kernel.Yield(t.Context(), "a"))
 		b.Must(b.Kernel.Reset(t.Context(), "a"))
 		b.Kernel.Open("a", 1)
 	}

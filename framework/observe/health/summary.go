@@ -18,6 +18,7 @@ var phrases = []struct {
 }{
 	{ReasonPlugin, "a plugin on %s is unhealthy", "plugins on %d stations are unhealthy"},
 	{ReasonLoss, "data of %s was lost", "data of %d objects was lost"},
+	{ReasonUnavailable, "the object %s is unavailable", "%d objects are unavailable"},
 	{ReasonCrashes, "a process on %s keeps crashing", "processes on %d stations keep crashing"},
 	{ReasonDisk, "the disk on %s is almost full", "the disks on %d stations are almost full"},
 	{ReasonInodes, "the disk on %s is running out of inodes", "the disks on %d stations are running out of inodes"},

@@ -3,6 +3,7 @@ package simtest_test
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/sdk/id"
@@ -24,6 +25,8 @@ func (w *world) machine(from *station, to id.Station) *station {
 	case c != nil && to == c.machine.name && c.with[from.name]:
 		return c.machine
 	case c != nil && from.name == c.machine.name && c.with[to] != (from == c.machine):
+		return nil
+	case !slices.ContainsFunc(w.stations, func(s *station) bool { return s.name == to }):
 		return nil
 	}
 	return w.find(to)

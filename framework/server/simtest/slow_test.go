@@ -31,6 +31,16 @@ func TestMoreInstanceHistories(t *testing.T) {
 	}
 }
 
+// TestMoreMaintenanceHistories is TestMoreHistories for TestMaintenanceHistories.
+func TestMoreMaintenanceHistories(t *testing.T) {
+	testenv.SkipIfRace(t)
+	useOneCPU(t)
+	first := firstSeed(t)
+	for n := range *histories {
+		checkMaintenanceHistory(t, first+n)
+	}
+}
+
 func firstSeed(t *testing.T) int64 {
 	if testenv.Soak {
 		return int64(testenv.Seed(t))

@@ -30,6 +30,7 @@ type world struct {
 	began    time.Time
 	wiping   atomic.Bool // a station's disk is being replaced
 	cloning  atomic.Bool
+	forced   atomic.Bool  // a station was removed although it had data
 	calls    atomic.Int64 // counts the calls sent through clones
 
 	mu     sync.Mutex
@@ -39,6 +40,8 @@ type world struct {
 	silent bool // storage may fail to acknowledge a commit
 	chosen map[string]int
 	trace  strings.Builder
+
+	allDamage []*damage
 }
 
 // link is one direction of the connection between two stations.
@@ -157,7 +160,8 @@ func (w *world) connect() {
 }
 
 func (w *world) leader(s *station) *station {
-	voters := w.stations[:min(3, len(w.stations)-1+len(w.stations)%2)]
+	members := w.members()
+	voters := members[:min(3, len(members)-1+len(members)%2)]
 	for _, l := range voters {
 		n := 0
 		for _, v := range voters {

@@ -63,8 +63,8 @@ func (o *outcomes) add(now time.Time, object id.Object, before, after *jobs.Job,
 		o.prune(now)
 	}
 	key := outcomeKey{object.Script(), before.Mail != nil}
-	all := append(o.of[key], one)
-	o.of[key] = slices.Delete(all, 0, max(0, len(all)-keptOutcomes))
+	o.of[key] = append(o.of[key], one)
+	o.of[key] = slices.Delete(o.of[key], 0, max(0, len(o.of[key])-keptOutcomes))
 }
 
 // hostOf returns the host and port of an address, or an empty string if they are part of a secret.

@@ -3,6 +3,7 @@
 package backups_test
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -60,13 +61,13 @@ func TestClusterLossAdvice(t *testing.T) {
 	third := c.Members[2]
 	c.CreateCounterAt(t, third, "counter")
 	runUntil(t, third, "station run counter POST && station backup create", "Saved the backup")
-	if err := third.Stop(); err != nil {
-		t.Fatal(err)
+	c.AwaitEqual(t, "counter")
+	for _, m := range c.Members { // an intact replica would repair the others
+		if err := errors.Join(m.Stop(), os.RemoveAll(filepath.Join(m.Dir, "data", "state", "counter"))); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if err := os.RemoveAll(filepath.Join(third.Dir, "data", "state", "counter")); err != nil {
-		t.Fatal(err)
-	}
-	c.Start(t, third)
+	c.AwaitAllVoting(t)
 	runUntil(t, third, "station state ls counter; station health || true", `"station restore counter --backup station-`)
 }
 

@@ -11,10 +11,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
-// Network proxies the connections between members, so that a test can cut one member off.
-type Network struct{ partition atomic.Pointer[partition] }
+// Network proxies the connections between members, so that a test can cut one member off or slow all down.
+type Network struct {
+	Rate      atomic.Int64 // bytes per second for each connection and direction; 0 is unlimited
+	partition atomic.Pointer[partition]
+}
 
 // partition describes the station that is partitioned from the others.
 type partition struct {
@@ -80,6 +84,9 @@ func (w *proxyWriter) Write(b []byte) (int, error) {
 		if w.affected {
 			<-isolated.healed
 		}
+	}
+	if rate := w.network.Rate.Load(); rate > 0 {
+		time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(rate))
 	}
 	return w.Writer.Write(b)
 }

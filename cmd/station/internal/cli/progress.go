@@ -54,6 +54,9 @@ func (p *Progress) Set(done int64) {
 	fmt.Fprintf(p.to, "\r\x1b[K%s %s", amount, p.label)
 }
 
+// SetLabel changes the text that follows the amount, from the next call of Set on.
+func (p *Progress) SetLabel(label string) { p.label = Visible(label, "") }
+
 // Clear removes the line.
 func (p *Progress) Clear() {
 	p.mu.Lock()

@@ -1,0 +1,375 @@
+//go:build slow || soak
+
+package cluster_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// shop is a cluster that runs a script with numbered orders.
+type shop struct {
+	*stationtest.Cluster
+	dir string
+}
+
+const ordersScript = `
+function POST(request) state.set("order:" .. state.incr("total"), request.who) end
+function GET() return state.all() end`
+
+// newShop starts a cluster whose first station runs the shop and has taken two orders.
+func newShop(t *testing.T, stations int) shop {
+	c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}
+	c.Env = []string{"STATION_TAKEOVER_SECONDS=5"}
+	s := shop{c.Grow(t, stations), t.TempDir()}
+	first := s.Members[0]
+	s.SaveSource(t, first, "shop", ordersScript)
+	s.Move(t, "shop", first)
+	s.order(first, "ann")
+	s.order(first, "bob")
+	s.AwaitEqual(t, "shop")
+	return s
+}
+
+// await repeats a request until the status and body of its response contain the given string.
+func (s shop) await(m *stationtest.Member, method, path, body, want string) {
+	s.T.Helper()
+	testenv.Eventually(s.T, method+" "+path, func() error {
+		r := s.Request(method, m, path, body)
+		if got := fmt.Sprint(r.Status, " ", r.Body); !strings.Contains(got, want) {
+			return fmt.Errorf("got %s, want %s", got, want)
+		}
+		return nil
+	})
+}
+
+func (s shop) order(m *stationtest.Member, who string) {
+	s.T.Helper()
+	s.await(m, "POST", "/objects/shop?who="+who, "", "204 ")
+}
+
+func (s shop) upload(m *stationtest.Member, name string, size int) {
+	s.T.Helper()
+	if err := os.WriteFile(filepath.Join(s.dir, name), bytes.Repeat([]byte("x"), size), 0o600); err != nil {
+		s.T.Fatal(err)
+	}
+	s.run(m, "station files put shop "+name)
+}
+
+func (s shop) try(m *stationtest.Member, line string) (string, error) {
+	return stationtest.RunCommands(s.T, &stationtest.Station{Process: m.Process, T: s.T}, s.dir, line)
+}
+
+func (s shop) run(m *stationtest.Member, line string) string {
+	s.T.Helper()
+	out, err := s.try(m, line)
+	if err != nil {
+		s.T.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	return out
+}
+
+func (s shop) awaitNoLoss(m *stationtest.Member) {
+	s.T.Helper()
+	testenv.Eventually(s.T, "health reports no loss", func() error {
+		r := s.Request("GET", m, "/health/summary", "")
+		if r.Status != http.StatusOK || strings.Contains(r.Body, `"loss"`) || strings.Contains(r.Body, `"unavailable"`) {
+			return fmt.Errorf("got %d %s", r.Status, r.Body)
+		}
+		return nil
+	})
+}
+
+// whileStopped stops a member cleanly, calls edit with the path of a file in its data folder, and starts the member again.
+func (s shop) whileStopped(m *stationtest.Member, file string, edit func(path string) error) {
+	s.T.Helper()
+	if err := m.Stop(); err != nil {
+		s.T.Fatal(err)
+	}
+	if err := edit(filepath.Join(m.Dir, "data", file)); err != nil {
+		s.T.Fatal(err)
+	}
+	s.Start(s.T, m)
+}
+
+// damageTotal damages the line that holds the number of orders.
+func (s shop) damageTotal(m *stationtest.Member) {
+	s.whileStopped(m, "state/shop/state.tsv", func(path string) error {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(path, bytes.ReplaceAll(text, []byte("\ntotal\t"), []byte("\ntotaL\t")), 0o600)
+	})
+}
+
+// TestReplaceAllServers replaces each station of a cluster with a join and a removal, without pauses, while clients keep writing.
+func TestReplaceAllServers(t *testing.T) {
+	t.Parallel()
+	const instances, writers = 2000, 4
+	s := shop{stationtest.NewCluster(t, 3), t.TempDir()}
+	s.SaveSource(t, s.Members[0], "cart", `object.instances = { max = 5000 }
+		function POST(request) state.set(request.key, true) end
+		function GET() return state.all() end`)
+	var via atomic.Pointer[stationtest.Member]
+	via.Store(s.Members[2])
+	var next atomic.Int64
+	var acknowledged sync.Map // the instance of each key
+	write := func(n int64) bool {
+		cart, key := fmt.Sprint("/objects/cart:c", n%instances), fmt.Sprint("k", n)
+		ok := s.Request("POST", via.Load(), cart+"?key="+key, "").Status == http.StatusNoContent
+		if ok {
+			acknowledged.Store(key, cart)
+		}
+		return ok
+	}
+	var created atomic.Int64
+	var done atomic.Bool
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer done.Store(true)
+	for range writers {
+		all.Go(func() {
+			for !done.Load() {
+				n := next.Add(1)
+				for !write(n) && !done.Load() {
+					time.Sleep(20 * time.Millisecond)
+				}
+				if created.Add(1) > instances {
+					time.Sleep(20 * time.Millisecond) // leaves the CPU to the stations
+				}
+			}
+		})
+	}
+	for goal := int64(100); goal <= instances; goal += 100 {
+		testenv.Until(t, "the instances exist", func() bool { return created.Load() >= goal })
+	}
+	for _, old := range s.Members[:3] {
+		fresh := s.Add(t)
+		via.Store(fresh)
+		s.run(fresh, "station cluster remove "+old.ID)
+		old.Kill()
+	}
+	done.Store(true)
+	all.Wait()
+
+	states, count := map[string]map[string]bool{}, 0
+	for key, cart := range acknowledged.Range {
+		path := cart.(string)
+		if states[path] == nil {
+			testenv.Eventually(t, "reading "+path, func() error {
+				r, state := s.Request("GET", via.Load(), path, ""), map[string]bool{}
+				states[path] = state
+				if r.Retryable() {
+					return fmt.Errorf("got %d %s", r.Status, r.Body)
+				}
+				return json.Unmarshal([]byte(r.Body), &state)
+			})
+		}
+		count++
+		if !states[path][key.(string)] {
+			t.Fatalf("%s lacks %s, which was acknowledged", path, key)
+		}
+	}
+	t.Logf("%d instances have all %d acknowledged writes", len(states), count)
+	s.awaitNoLoss(via.Load())
+}
+
+// TestRemoveDuringFirstCopy removes the only complete replica while a new station copies it over a slow link.
+func TestRemoveDuringFirstCopy(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 1)
+	old := s.Members[0]
+	s.run(old, "station backup create --to before.tar")
+	s.upload(old, "photos", 3<<20)
+	s.Network.Rate.Store(256 << 10)
+	fresh := s.Add(t)
+	removed := make(chan error, 1)
+	go func() {
+		out, err := s.try(fresh, "station cluster remove station1")
+		if err != nil {
+			err = fmt.Errorf("%w: %s", err, out)
+		}
+		removed <- err
+	}()
+	s.await(old, "GET", "/api/cluster/stations", "", `"is_drained":true`)
+	if out, err := s.try(old, "station restore shop --from before.tar --yes"); err == nil {
+		t.Errorf("the station that is being removed has run a restore: %s", out)
+	}
+	if err := <-removed; err != nil {
+		t.Fatal(err)
+	}
+	old.Kill()
+	s.await(fresh, "GET", "/objects/shop", "", `"order:2":"bob"`)
+	s.run(fresh, "station files get shop photos - | cmp - photos")
+}
+
+// TestRemovedStationRefusesCalls restarts a home that was removed while it was down.
+func TestRemovedStationRefusesCalls(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	voter, old := s.Members[0], s.Members[1]
+	s.Move(t, "shop", old)
+	old.Kill()
+	s.run(voter, "station cluster remove station2")
+	s.Start(t, old)
+	s.await(old, "GET", "/health/ready", "", "was removed")
+	if r := s.Request("POST", old, "/objects/shop?who=cy", ""); r.Status != http.StatusServiceUnavailable {
+		t.Errorf("got %d %s, want 503", r.Status, r.Body)
+	}
+}
+
+// TestDeletionDuringFirstCopy checks that a download that outlasts its object does not bring the data back.
+func TestDeletionDuringFirstCopy(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 1)
+	old := s.Members[0]
+	s.upload(old, "photos", 2<<20)
+	s.Network.Rate.Store(256 << 10)
+	fresh := s.Add(t)
+	s.await(fresh, "GET", "/api/cluster/stations", "", `"copied_bytes"`)
+	s.run(old, "station rm --yes shop")
+	s.SaveSource(t, old, "shop", ordersScript)
+	s.order(old, "cy")
+	awaitReady(t, &stationtest.Station{Process: fresh.Process, T: t})
+	s.AwaitEqual(t, "shop")
+	s.await(fresh, "GET", "/api/cluster/conflicts", "", `"count":0`)
+}
+
+// TestNoCompleteReplica loses the only complete replica, and follows the advice of health.
+func TestNoCompleteReplica(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 1)
+	old := s.Members[0]
+	s.run(old, "station backup create --to before.tar")
+	s.upload(old, "photos", 20<<20)
+	s.Network.Rate.Store(64 << 10)
+	fresh := s.Add(t)
+	s.AwaitSource(t, "shop", ordersScript, 1)
+	s.AwaitSeen(t)
+	if out := s.run(fresh, "station status shop"); !strings.Contains(out, "incomplete") && !strings.Contains(out, "unknown") {
+		t.Errorf("the status does not show the incomplete replica:\n%s", out)
+	}
+	old.Kill()
+	testenv.Until(t, "the cluster is recovered", func() bool {
+		_, err := s.try(fresh, "station cluster recover --yes")
+		return err == nil
+	})
+	s.await(fresh, "GET", "/health/summary", "", `station accept-loss shop`)
+	s.await(fresh, "POST", "/objects/shop?who=cy", "", `"replica_incomplete"`)
+	awaitReady(t, &stationtest.Station{Process: fresh.Process, T: t})
+	if out, err := s.try(fresh, "station cluster remove station1"); err == nil || !strings.Contains(out, "complete replica of shop") {
+		t.Errorf("got %v %s, want a refusal that names the shop", err, out)
+	}
+	if out := s.run(fresh, "station cluster remove station1 --force"); !strings.Contains(out, "Data of shop") {
+		t.Errorf("got %s, want a report of the loss", out)
+	}
+	if out, err := s.try(fresh, "station backup create --to during.tar"); err == nil {
+		t.Errorf("a backup without the shop's data counts as complete: %s", out)
+	}
+	s.run(fresh, "station accept-loss shop --yes && station restore shop --from before.tar --yes")
+	s.await(fresh, "GET", "/objects/shop", "", `"order:2":"bob"`)
+	s.awaitNoLoss(fresh)
+}
+
+// TestLossTravels replaces a station whose disk has damaged a line and lost a file.
+func TestLossTravels(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 1)
+	old := s.Members[0]
+	s.upload(old, "logo", 10)
+	s.run(old, "station backup create --to before.tar")
+	s.whileStopped(old, "files/shop/logo", os.Remove)
+	s.damageTotal(old)
+	fresh := s.Add(t)
+	s.run(fresh, "station cluster remove station1")
+	old.Kill()
+	s.whileStopped(fresh, "", func(string) error { return nil })
+	s.await(fresh, "POST", "/objects/shop?who=cy", "", `"state_lost"`)
+	s.await(fresh, "GET", "/health/summary", "", "Data of shop was lost on station2: it was copied from station1")
+	s.run(fresh, "station restore shop --from before.tar --yes --discard")
+	s.order(fresh, "cy")
+	s.await(fresh, "GET", "/objects/shop", "", `"order:3":"cy"`)
+	s.awaitNoLoss(fresh)
+}
+
+// TestAcceptedLossOfFile checks that a new station catches up without a file whose loss was accepted.
+func TestAcceptedLossOfFile(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 1)
+	old := s.Members[0]
+	s.upload(old, "logo", 10)
+	s.whileStopped(old, "files/shop/logo", os.Remove)
+	testenv.Until(t, "the loss is accepted", func() bool {
+		_, err := s.try(old, "! station files get shop logo - && station accept-loss shop --yes")
+		return err == nil
+	})
+	fresh := s.Add(t)
+	awaitReady(t, &stationtest.Station{Process: fresh.Process, T: t})
+	s.await(fresh, "GET", "/api/objects/shop@station2/state", "", "bob")
+	s.awaitNoLoss(fresh)
+}
+
+// TestDamageIsRepaired damages the home of an object whose other replica is intact.
+func TestDamageIsRepaired(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	first := s.Members[0]
+	s.damageTotal(first)
+	s.order(first, "cy")
+	s.await(first, "GET", "/objects/shop", "", `"order:3":"cy"`)
+	s.awaitNoLoss(first)
+	s.AwaitEqual(t, "shop")
+}
+
+// TestRemoveFindsDamage removes the intact home, while the other replica has damage that no read has found yet.
+func TestRemoveFindsDamage(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	other := s.Members[1]
+	s.damageTotal(other)
+	s.run(other, "station cluster remove station1")
+	s.Members[0].Kill()
+	s.order(other, "cy")
+	s.await(other, "GET", "/objects/shop", "", `"order:3":"cy"`)
+}
+
+// TestRemoveKeepsUnknownLoss checks that a loss that names no object does not leave the cluster with its station.
+func TestRemoveKeepsUnknownLoss(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	first, other := s.Members[0], s.Members[1]
+	s.whileStopped(other, "cluster/replicas.json", func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) })
+	s.AwaitSeen(t)
+	if out, err := s.try(first, "station cluster remove station2"); err == nil || !strings.Contains(out, "has lost data") {
+		t.Fatalf("got %v %s, want a refusal", err, out)
+	}
+	s.run(first, "station accept-loss --all --yes && station cluster remove station2")
+}
+
+// TestStopSendsBacklog stops a home whose peer needs several seconds to catch up.
+func TestStopSendsBacklog(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	voter, home := s.Members[0], s.Members[1]
+	s.Move(t, "shop", home)
+	s.Network.Rate.Store(256 << 10)
+	s.upload(home, "video", 1<<20)
+	s.order(home, "cy")
+	if err := home.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	s.await(voter, "GET", "/objects/shop", "", `"order:3":"cy"`)
+}

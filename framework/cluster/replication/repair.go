@@ -1,0 +1,63 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// A damaged replica is repaired by replacing it with the home's, if that is intact. The replacement starts a new incarnation in storage,
+// which ends the loss. A damaged home first hands its script to a station that is intact; see package cluster.
+
+// maxRepairPause limits the pause between two attempts to repair a replica. The pause doubles, because each may download the object.
+const maxRepairPause = 10 * time.Minute
+
+var errCannotRepair = errors.New("the home has no intact replica that contains this one")
+
+// backoff schedules the attempts to repair an object.
+type backoff struct {
+	next  time.Time
+	pause time.Duration
+}
+
+// scheduleRepairs starts the repairs that are due. Only Run calls it.
+func (c *Replicator) scheduleRepairs(ctx context.Context, losses []storage.Loss) {
+	due := map[id.Object]backoff{}
+	for _, loss := range losses {
+		c.Ledger.refresh(ctx, loss.Object)
+		l, known := c.Registry.Ownership(loss.Object)
+		if !known || l.Home == c.Station || !l.IsOpen() {
+			continue
+		}
+		b := c.repairs[loss.Object]
+		if time.Now().After(b.next) {
+			b.pause = min(max(2*b.pause, tick), maxRepairPause)
+			b.next = time.Now().Add(b.pause)
+			c.mu.Lock()
+			c.scheduleCatchUp(loss.Object, l.Home, l.Epoch)
+			c.pulls.wanted[loss.Object].repair = true
+			c.mu.Unlock()
+		}
+		due[loss.Object] = b
+	}
+	c.repairs = due
+}
+
+// repair replaces a damaged replica with the home's. It returns an error only if it has emptied the replica and could not refill it.
+// Otherwise, health still reports the loss. The caller holds the pulling lock.
+func (c *Replicator) repair(ctx context.Context, object id.Object, home id.Station, epoch uint64) error {
+	before := c.objectState(object).at
+	t := transfer{Replicator: c, object: object, from: home, epoch: epoch, repairs: true}
+	switch err := t.run(ctx); {
+	case err == nil:
+		c.Log.Warn("a damaged replica was repaired from the object's home", "object", object, "home", home)
+	case c.objectState(object).at != before:
+		return err
+	case !errors.Is(err, errCannotRepair):
+		c.Log.Warn("cannot repair a damaged replica", "object", object, "home", home, "error", err)
+	}
+	return nil
+}
