@@ -190,7 +190,7 @@ func TestRemoved(t *testing.T) {
 		m.plugin.behind.Store(true) // the station learns of the removal only from rejected connections
 	}
 	down.Close()
-	for _, m := range []*member{runs, down} {
+	for _, m := range []*member{down, runs} { // in the other order, the cluster could lose its majority
 		if err := a.remove(m.me.Station); err != nil {
 			t.Fatal(err)
 		}

@@ -71,13 +71,13 @@ func (n *Node) Remove(ctx context.Context, station id.Station, force bool, check
 	return lost, err
 }
 
-// isAlive waits until a peer responds to another heartbeat, or until no station reaches it. The last heartbeat is not enough: the peer may
-// have died since, and a station that has just started has not heard from anyone.
+// isAlive waits until a peer responds to another heartbeat, has announced its shutdown, or is lost. The last heartbeat is not enough: the
+// peer may have died since, or may only be slow.
 func (n *Node) isAlive(ctx context.Context, station id.Station) bool {
-	o := n.peer(station)
-	for began := time.Now(); o != nil && o.state().seen.Before(began) && time.Since(began) < 2*peerTimeout; {
-		if !n.reachable()[station] && time.Since(o.startedAt) > peerTimeout || !timeutil.Sleep(ctx, minHeartbeatGap) {
-			break
+	began := time.Now()
+	for o := n.peer(station); o != nil && !n.Lost(station) && timeutil.Sleep(ctx, minHeartbeatGap); {
+		if now := o.state(); now.stopped || now.seen.After(began) {
+			return !now.stopped
 		}
 	}
 	return n.reachable()[station]

@@ -45,7 +45,7 @@ func TestRemoveNeedsCompleteReplicas(t *testing.T) {
 	t.Parallel()
 	a, b := pair(t)
 	b.reportReplicas(a, replica.Condition{Incomplete: true}, "o01")
-	b.opts.stallTimeout = time.Second
+	b.opts.stallTimeout = peerTimeout
 	if err := b.remove("station1"); !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "o01") {
 		t.Fatalf("got %v, want a refusal that names o01", err)
 	}
@@ -67,9 +67,9 @@ func TestRemoveWaitsWhileCopying(t *testing.T) {
 	t.Parallel()
 	a, b := pair(t)
 	b.reportReplicas(a, replica.Condition{Incomplete: true})
-	b.opts.stallTimeout = time.Second
+	b.opts.stallTimeout = peerTimeout
 	b.copying.Store(true)
-	copied := time.AfterFunc(3*time.Second, func() { b.replicas.Store(&replica.Status{}) })
+	copied := time.AfterFunc(2*peerTimeout, func() { b.replicas.Store(&replica.Status{}) })
 	if err := b.remove("station1"); err != nil || copied.Stop() || !b.hasCounts(0, 2)() {
 		t.Errorf("got %v and the homes %v, want a removal after the copy", err, b.Registry.HomeCounts())
 	}
@@ -146,7 +146,7 @@ func TestRemoveKeepsIntactReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.reportReplicas(b, replica.Condition{Damaged: true}, "o01")
-	a.opts.stallTimeout = 3 * time.Second
+	a.opts.stallTimeout = peerTimeout
 	if err := a.remove("station2"); !errs.Is(err, errs.Conflict) {
 		t.Fatalf("got %v, want a refusal", err)
 	}
