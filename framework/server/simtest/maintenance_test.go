@@ -70,7 +70,7 @@ func simulateMaintenance(t *testing.T, seed int64, planted string) outcome {
 	r := rand.New(rand.NewSource(seed))
 	within := func(d time.Duration) time.Duration { return time.Duration(1 + r.Int63n(int64(d))) }
 	return runWorld(t, seed, planted, func(w *world) {
-		w.silent = false
+		w.silent.Store(false)
 		w.withInstances(false, r.Intn(2) == 0)
 		stations := 1 + r.Intn(3)
 		w.beginWithSpare(stations, 4-stations)

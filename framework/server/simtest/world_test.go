@@ -31,13 +31,13 @@ type world struct {
 	wiping   atomic.Bool // a station's disk is being replaced
 	cloning  atomic.Bool
 	forced   atomic.Bool  // a station was removed although it had data
+	silent   atomic.Bool  // storage may fail to acknowledge a commit
 	calls    atomic.Int64 // counts the calls sent through clones
 
 	mu     sync.Mutex
 	clone  *clone // nil while there is none
 	cut    map[link]bool
-	loss   int  // messages lost per 1000
-	silent bool // storage may fail to acknowledge a commit
+	loss   int // messages lost per 1000
 	chosen map[string]int
 	trace  strings.Builder
 
