@@ -17,24 +17,33 @@ import (
 // removalPoll is the pause between two checks of a removal's progress.
 const removalPoll = 200 * time.Millisecond
 
+// RemovalChecks examines the stations' data for Node.Remove. *replication.Replicator implements it.
+type RemovalChecks interface {
+	// Scrub makes a remaining station read all of its replicas. Its later reports include the damage that this finds.
+	Scrub(ctx context.Context, station id.Station) error
+	// CheckRemovable returns an error if the drained station is still needed. After errs.Unavailable, it is called again.
+	CheckRemovable(ctx context.Context, station id.Station) error
+}
+
 // removal is one call of Node.Remove.
 type removal struct {
 	*Node
 	station   id.Station
 	force     bool
-	check     func(context.Context) error
-	isRunning bool // the station was reachable when the removal began
+	checks    RemovalChecks
+	isRunning bool                      // the station was reachable when the removal began
+	scrubs    map[id.Station]chan error // each is closed after its result
 }
 
 // Remove permanently removes a station from the cluster. It first drains a reachable station, for as long as that makes progress, and then
-// calls check, which may return errs.Unavailable to be called again. If the removal fails, Remove undoes its drain.
+// runs the checks. If the removal fails, Remove undoes its drain.
 //
-// With force, Remove skips check and goes on even if objects would lose data. It returns those objects, which stay unavailable until the
+// With force, Remove skips the checks and goes on even if objects would lose data. It returns those objects, which stay unavailable until the
 // operator accepts the loss.
 //
-// Errors: errs.NotFound; errs.Conflict if objects would lose data, if the other voters could not elect a leader, or if a station tries to
-// remove itself; errs.Unavailable without a leader, or if the station is reachable and a restore is running; those of check.
-func (n *Node) Remove(ctx context.Context, station id.Station, force bool, check func(context.Context) error) ([]id.Object, error) {
+// Errors: errs.NotFound; errs.Conflict if objects might lose data, if the other voters could not elect a leader, or if a station tries to
+// remove itself; errs.Unavailable without a leader, or if the station is reachable and a restore is running; those of CheckRemovable.
+func (n *Node) Remove(ctx context.Context, station id.Station, force bool, checks RemovalChecks) ([]id.Object, error) {
 	if station == n.me.Station {
 		return nil, errs.New(errs.Conflict, "cannot_remove_self",
 			"A station cannot remove itself. To remove %q, send the request to another station.", station)
@@ -49,7 +58,7 @@ func (n *Node) Remove(ctx context.Context, station id.Station, force bool, check
 	if !known {
 		return nil, errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
 	}
-	r := &removal{n, station, force, check, n.isAlive(ctx, station)}
+	r := &removal{n, station, force, checks, n.isAlive(ctx, station), map[id.Station]chan error{}}
 	if !r.isRunning {
 		return r.run(ctx)
 	}
@@ -94,6 +103,7 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 			fewest, before, advanced = len(atRisk), copied, time.Now()
 		}
 		stalled := time.Since(advanced) > r.stallTimeout()
+		isScrubbing, scrubErr := r.scrub(ctx, atRisk, stalled)
 		entry, known := r.Registry.Station(r.station)
 		switch {
 		case !known: // the last attempt has succeeded after all
@@ -105,11 +115,13 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 		case r.isRunning && !r.force && r.Lost(r.station):
 			return nil, homeDown("Station %q was not removed, because it has stopped responding, and may hold unsent changes. "+
 				"Start it, and try again. If it is permanently lost, try again without it.", r.station)
+		case scrubErr != nil:
+			return nil, scrubErr
 		case r.isRunning && r.restoring(): // a restore stops all moves, and an object has no home while it is replaced
 			advanced, needed = time.Now(), time.Now()
-		case len(atRisk) > 0 && r.isRunning && !stalled:
+		case isScrubbing, len(atRisk) > 0 && r.isRunning && !stalled:
 			needed = time.Now()
-		case time.Since(needed) < peerTimeout && !stalled: // a new home may have found damage, which its next heartbeats report
+		case time.Since(needed) < peerTimeout && !stalled: // a station may have found damage, which its next heartbeats report
 		case len(atRisk) > 0 && !r.force:
 			return nil, r.refusal(atRisk)
 		default:
@@ -127,6 +139,42 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 	}
 }
 
+// scrub runs one scrub on each remaining station, once the drain has finished. It does not wait, and reports whether any is still running.
+func (r *removal) scrub(ctx context.Context, atRisk []id.Object, stalled bool) (running bool, err error) {
+	if !r.isRunning || r.force || len(atRisk) > 0 {
+		return false, nil
+	}
+	for _, name := range r.remaining() {
+		if r.scrubs[name] == nil {
+			result := make(chan error, 1)
+			r.scrubs[name], running = result, true
+			go func() {
+				result <- r.checks.Scrub(ctx, name)
+				close(result)
+			}()
+			continue
+		}
+		select {
+		case err = <-r.scrubs[name]:
+		default:
+			running = true
+			if stalled {
+				err = errs.New(errs.Unavailable, "", "It has read nothing for %v.", r.stallTimeout())
+			}
+		}
+		if err != nil {
+			return false, errs.New(errs.Conflict, "replica_unverified", "Station %q was not removed, because %s cannot verify its data. %s "+
+				"To remove the station without this check, use --force.", r.station, name, errs.From(err).Text())
+		}
+	}
+	return running, nil
+}
+
+// remaining returns the stations that respond and will stay in the cluster.
+func (r *removal) remaining() []id.Station {
+	return slices.DeleteFunc(append(r.Active(), r.me.Station), func(name id.Station) bool { return name == r.station })
+}
+
 // stallTimeout is how long a drain may make no progress. It covers a new home that waits for running jobs, or for a silent station.
 func (r *removal) stallTimeout() time.Duration {
 	return cmp.Or(r.opts.stallTimeout, r.takeoverDelay()+2*moveTimeout)
@@ -136,11 +184,10 @@ func (r *removal) stallTimeout() time.Duration {
 func (r *removal) progress() (atRisk []id.Object, copied int64) {
 	plan := replica.Removal{Station: r.station, Reachable: r.isRunning, Others: map[id.Station]replica.Status{}}
 	plan.Status = r.reportOf(r.station).Replicas
-	for _, name := range append(r.Active(), r.me.Station) {
-		if report := r.reportOf(name); name != r.station {
-			plan.Others[name] = report.Replicas
-			copied += report.Copied
-		}
+	for _, name := range r.remaining() {
+		report := r.reportOf(name)
+		plan.Others[name] = report.Replicas
+		copied += report.Copied
 	}
 	return plan.AtRisk(r.Registry.Ownerships()), copied
 }
@@ -159,7 +206,7 @@ func (r *removal) refusal(atRisk []id.Object) error {
 // finish removes the station from the registry.
 func (r *removal) finish(ctx context.Context) error {
 	if r.isRunning && !r.force {
-		if err := r.check(ctx); err != nil {
+		if err := r.checks.CheckRemovable(ctx, r.station); err != nil {
 			return err
 		}
 		if atRisk, _ := r.progress(); len(atRisk) > 0 {

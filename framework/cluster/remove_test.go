@@ -38,7 +38,38 @@ func pair(t *testing.T) (a, b *member) {
 	return a, b
 }
 
-func noConflicts(context.Context) error { return nil }
+// scrubFunc is a RemovalChecks that finds no conflicts.
+type scrubFunc func(context.Context) error
+
+func (f scrubFunc) Scrub(ctx context.Context, _ id.Station) error  { return f(ctx) }
+func (scrubFunc) CheckRemovable(context.Context, id.Station) error { return nil }
+
+var noConflicts = scrubFunc(func(context.Context) error { return nil })
+
+// TestRemoveNeedsScrub checks that a station stays unless the other one has verified its replicas, or the operator uses force.
+func TestRemoveNeedsScrub(t *testing.T) {
+	t.Parallel()
+	a, _ := pair(t)
+	a.opts.stallTimeout = peerTimeout
+	fails := scrubFunc(func(context.Context) error { return errs.New(errs.Unavailable, "", "Storage is down.") })
+	hangs := scrubFunc(func(ctx context.Context) error {
+		<-ctx.Done()
+		return nil
+	})
+	testenv.Until(t, "the objects are open", func() bool { return a.allOpen([]id.Object{"o00", "o01"}) })
+	for want, scrub := range map[string]scrubFunc{"Storage is down": fails, "It has read nothing": hangs} {
+		_, err := a.Remove(t.Context(), "station2", false, scrub)
+		if !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "station1 cannot verify its data. "+want) {
+			t.Errorf("got %v, want a refusal with %q", err, want)
+		}
+		if s, known := a.Registry.Station("station2"); !known || s.Drained {
+			t.Fatalf("after the refusal, station2 is %+v", s)
+		}
+	}
+	if _, err := a.Remove(t.Context(), "station2", true, fails); err != nil {
+		t.Errorf("with force: %v", err)
+	}
+}
 
 // TestRemoveNeedsCompleteReplicas checks that a removal hands over what it can, and goes on without the rest only by force.
 func TestRemoveNeedsCompleteReplicas(t *testing.T) {

@@ -49,7 +49,7 @@ type Station struct {
 	TakingOver     int            `json:"taking_over"`     // number of objects that are still moving to this station
 	IsDrained      bool           `json:"is_drained"`
 	IsSyncing      bool           `json:"is_syncing"`            // the station is still catching up after startup
-	CopiedBytes    int64          `json:"copied_bytes,omitzero"` // copied since startup, to catch up or to take over objects
+	CopiedBytes    int64          `json:"copied_bytes,omitzero"` // copied or verified since startup, except for ordinary replication
 	LagSeconds     float64        `json:"lag_seconds"`           // age of the oldest change that this station has not yet replicated
 }
 

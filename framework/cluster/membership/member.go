@@ -116,7 +116,7 @@ func (m *Member) Remove(ctx context.Context, station id.Station, force bool) ([]
 			return nil, err
 		}
 	}
-	return m.Node.Remove(ctx, station, force, func(ctx context.Context) error { return m.Replicator.CheckRemovable(ctx, station) })
+	return m.Node.Remove(ctx, station, force, m.Replicator)
 }
 
 // AcceptIncomplete implements Cluster.

@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -106,13 +107,15 @@ func (s shop) whileStopped(m *stationtest.Member, file string, edit func(path st
 
 // damageTotal damages the line that holds the number of orders.
 func (s shop) damageTotal(m *stationtest.Member) {
-	s.whileStopped(m, "state/shop/state.tsv", func(path string) error {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(path, bytes.ReplaceAll(text, []byte("\ntotal\t"), []byte("\ntotaL\t")), 0o600)
-	})
+	s.whileStopped(m, "state/shop/state.tsv", damageTotalIn)
+}
+
+func damageTotalIn(path string) error {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, bytes.ReplaceAll(text, []byte("\ntotal\t"), []byte("\ntotaL\t")), 0o600)
 }
 
 // TestReplaceAllServers replaces each station of a cluster with a join and a removal, without pauses, while clients keep writing.
@@ -344,6 +347,27 @@ func TestRemoveFindsDamage(t *testing.T) {
 	s.Members[0].Kill()
 	s.order(other, "cy")
 	s.await(other, "GET", "/objects/shop", "", `"order:3":"cy"`)
+}
+
+// TestRemoveFindsUnreadDamage is like TestRemoveFindsDamage, for data that a new home does not read when it opens its script.
+func TestRemoveFindsUnreadDamage(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	old, other := s.Members[0], s.Members[1]
+	s.upload(old, "logo", 10)
+	s.SaveSource(t, old, "branch", "object.instances = { max = 5 }"+ordersScript)
+	s.Move(t, "branch", old)
+	s.await(old, "POST", "/objects/branch:north?who=ann", "", "204 ")
+	s.await(other, "GET", "/api/objects/branch:north@station2/state", "", "ann")
+	s.await(other, "GET", "/api/objects/shop@station2/files", "", "logo")
+	s.whileStopped(other, "", func(data string) error {
+		return errors.Join(damageTotalIn(data+"/state/branch:north/state.tsv"), os.Remove(data+"/files/shop/logo"))
+	})
+	s.run(other, "station cluster remove station1")
+	old.Kill()
+	s.run(other, "station files get shop logo - | cmp - logo")
+	s.await(other, "GET", "/objects/branch:north", "", `"total":1`)
+	s.awaitNoLoss(other)
 }
 
 // TestRemoveKeepsUnknownLoss checks that a loss that names no object does not leave the cluster with its station.
