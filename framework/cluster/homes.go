@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -30,7 +31,7 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	s, known := n.Registry.Station(to)
 	switch {
 	case !known:
-		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", to)
+		return registry.NoSuchStation(to)
 	case n.Home(object) == to:
 		return nil
 	case s.Drained:

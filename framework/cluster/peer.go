@@ -144,10 +144,7 @@ func (o *peer) compareBuilds(err error) {
 
 // heartbeatNow sends the next heartbeat early.
 func (o *peer) heartbeatNow() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(o.wake)
 }
 
 // link is a connection for requests.

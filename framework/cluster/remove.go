@@ -56,7 +56,7 @@ func (n *Node) Remove(ctx context.Context, station id.Station, force bool, check
 	}
 	entry, known := n.Registry.Station(station)
 	if !known {
-		return nil, errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
+		return nil, registry.NoSuchStation(station)
 	}
 	r := &removal{n, station, force, checks, n.isAlive(ctx, station), map[id.Station]chan error{}}
 	if !r.isRunning {

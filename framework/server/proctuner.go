@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"syscall"
 	"time"
+
+	"github.com/dbbasic/station/framework/internal/timeutil"
 )
 
 // tick is the interval between two samples of the process's CPU usage.
@@ -22,10 +24,7 @@ func newProcTuner() *procTuner { return &procTuner{long: make(chan struct{}, 1)}
 // Needed restores the full GOMAXPROCS. It is called repeatedly while a script runs for a long time or computes a hash.
 // The Go runtime polls the network on idle CPUs, so a spare CPU must be available while the script occupies another.
 func (p *procTuner) Needed() {
-	select {
-	case p.long <- struct{}{}:
-	default: // a signal is already pending
-	}
+	timeutil.Wake(p.long)
 }
 
 // Run adjusts GOMAXPROCS until ctx is canceled. It returns at once if the GOMAXPROCS environment variable is set or

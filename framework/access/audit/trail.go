@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -173,10 +174,7 @@ func (t *Trail) add(e *Entry) *batch {
 
 // schedule tells the writer to commit, and returns the batch that it will store. The caller holds t.mu.
 func (t *Trail) schedule() *batch {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(t.wake)
 	return t.next
 }
 

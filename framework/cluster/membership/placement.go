@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/sdk/errs"
@@ -59,7 +60,7 @@ func (m *Member) Move(ctx context.Context, move Move) (Moved, error) {
 // awaitReplica waits until a station has replicated all commits that the object's home has made so far.
 func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.Station) error {
 	if _, known := m.Node.Registry.Station(station); !known {
-		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
+		return registry.NoSuchStation(station)
 	}
 	for first := (replication.Head{}); ; {
 		l, _ := m.Node.Registry.Ownership(object)

@@ -110,14 +110,11 @@ func (c *Replicator) hasData() bool {
 	return false
 }
 
-// findFaults determines which replicas are damaged or cannot be written, and starts repairs.
+// findFaults determines which replicas are damaged or cannot be written.
 func (c *Replicator) findFaults(ctx context.Context, writable bool) {
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
 	losses, err := c.Ledger.Losses(ctx)
-	if err == nil && writable {
-		c.scheduleRepairs(ctx, losses)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil { // otherwise storage is down, which health reports, and the earlier losses still apply

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/storage"
 )
 
 // A damaged replica is repaired by replacing it with the home's, if that is intact. The replacement starts a new incarnation in storage,
@@ -23,8 +22,16 @@ type backoff struct {
 	pause time.Duration
 }
 
-// scheduleRepairs starts the repairs that are due. Only Run calls it.
-func (c *Replicator) scheduleRepairs(ctx context.Context, losses []storage.Loss) {
+// scheduleRepairs starts the repairs that are due for the losses of the last review. It takes the previous schedule and returns the next.
+func (c *Replicator) scheduleRepairs(ctx context.Context, previous map[id.Object]backoff) map[id.Object]backoff {
+	c.mu.Lock()
+	losses, writable := c.found.losses, c.found.writable
+	c.mu.Unlock()
+	if !writable {
+		return previous
+	}
+	ctx, cancel := context.WithTimeout(ctx, tick)
+	defer cancel()
 	due := map[id.Object]backoff{}
 	for _, loss := range losses {
 		c.Ledger.refresh(ctx, loss.Object)
@@ -32,7 +39,7 @@ func (c *Replicator) scheduleRepairs(ctx context.Context, losses []storage.Loss)
 		if !known || l.Home == c.Station || !l.IsOpen() {
 			continue
 		}
-		b := c.repairs[loss.Object]
+		b := previous[loss.Object]
 		if time.Now().After(b.next) {
 			b.pause = min(max(2*b.pause, tick), maxRepairPause)
 			b.next = time.Now().Add(b.pause)
@@ -43,7 +50,7 @@ func (c *Replicator) scheduleRepairs(ctx context.Context, losses []storage.Loss)
 		}
 		due[loss.Object] = b
 	}
-	c.repairs = due
+	return due
 }
 
 // repair replaces a damaged replica with the home's. It returns an error only if it has emptied the replica and could not refill it.

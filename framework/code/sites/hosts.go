@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
@@ -204,7 +205,7 @@ func (h *Hosts) Put(object id.Object, script Script) {
 	if h.allResolved == nil {
 		h.allResolved = make(chan struct{})
 	}
-	signal(h.wake)
+	timeutil.Wake(h.wake)
 }
 
 // Drop releases the host names of an object that has left service, or whose script declares none.
@@ -216,7 +217,7 @@ func (h *Hosts) Drop(object id.Object) {
 		delete(h.all, object)
 		h.markResolved(object)
 	}
-	signal(h.changed)
+	timeutil.Wake(h.changed)
 }
 
 // markResolved marks an object as resolved, so that lookups stop waiting for it. The caller holds h.mu.
@@ -317,7 +318,7 @@ func (h *Hosts) resolveSite(ctx context.Context, object id.Object, script Script
 	one.born, one.loaded = born, loaded
 	h.setHostNames(object, slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == h.domain }))
 	if loaded {
-		signal(h.changed)
+		timeutil.Wake(h.changed)
 	}
 	return loaded
 }

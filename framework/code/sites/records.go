@@ -31,14 +31,6 @@ func (h *Hosts) recorded(object id.Object) (names []string) {
 	return names
 }
 
-// signal wakes the goroutine that waits for wake, unless a wakeup is already pending.
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
-}
-
 // Record keeps the records up to date until ctx is done. It is separate from Run, so that lookups do not wait for storage or for a leader.
 // behind reports whether this station has yet to apply a change to an object's source.
 func (h *Hosts) Record(ctx context.Context, behind func(id.Object) bool) {
@@ -47,7 +39,7 @@ func (h *Hosts) Record(ctx context.Context, behind func(id.Object) bool) {
 		if err := h.updateRecords(ctx, behind); err != nil && ctx.Err() == nil { // health reports failing storage, or a missing leader
 			h.log.Warn("cannot record the host names of the sites; retrying", "error", err)
 			pause = h.RetryDelay
-			signal(h.changed)
+			timeutil.Wake(h.changed)
 		}
 		timeutil.Sleep(ctx, pause)
 		select {

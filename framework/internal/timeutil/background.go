@@ -17,3 +17,11 @@ func Background(ctx context.Context, loops ...func(context.Context)) (stop func(
 		running.Wait()
 	}
 }
+
+// Wake signals the loop that receives from c, unless a signal is already pending. It never blocks. c must have a buffer.
+func Wake(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

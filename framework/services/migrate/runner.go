@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/retryable"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/migration"
@@ -218,10 +219,7 @@ func (r *Runner) poke(object id.Object) *worker {
 		}
 	}
 	w.setRunning(true)
-	select {
-	case w.poked <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(w.poked)
 	return w
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -72,10 +73,7 @@ func (r *runs) notify(object id.Object) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, one := range r.running[object] {
-		select {
-		case one.changed <- struct{}{}:
-		default:
-		}
+		timeutil.Wake(one.changed)
 	}
 }
 

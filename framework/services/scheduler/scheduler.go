@@ -209,10 +209,7 @@ func (s *Scheduler) change(object id.Object, f func(*alarm)) {
 	default:
 		s.order.Set(a)
 	}
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(s.changed)
 }
 
 // next returns a due object's alarm and marks the alarm as busy. If no object is due, next returns nil and the time to wait.
@@ -305,10 +302,7 @@ func (s *Scheduler) Moved() {
 			delete(s.objects, object)
 		}
 	}
-	select {
-	case s.relist <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(s.relist)
 }
 
 // listLoop reads the due times within the horizon from storage, again and again until ctx ends. It follows the wall clock, which can jump.

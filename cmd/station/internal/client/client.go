@@ -136,7 +136,7 @@ type request struct {
 	json   any           // the body, to be encoded as JSON; nil for none
 	body   io.Reader     // a streamed body, instead of json
 	size   int64         // length of body, so that the station can reject an oversized body early; 0 if unknown
-	sent   *cli.Progress // upload progress, cleared before the response is printed; may be nil
+	sent   *cli.Progress // the request's progress, cleared before the response is printed; may be nil
 }
 
 // getJSON sends a GET request and decodes the JSON response.

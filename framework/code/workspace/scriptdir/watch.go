@@ -15,6 +15,7 @@ import (
 	"github.com/fsnotify/fsnotify"
 
 	"github.com/dbbasic/station/framework/code/sources/scriptpath"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 )
 
 // Quiet is how long a file must be unchanged before it is reported. Editors save in several steps, and the intermediate
@@ -135,10 +136,7 @@ func (f *Folder) listen(notify *fsnotify.Watcher) {
 }
 
 func (f *Folder) scanSoon() {
-	select {
-	case f.wake <- struct{}{}:
-	default:
-	}
+	timeutil.Wake(f.wake)
 }
 
 // fallBackToPolling logs that fsnotify failed. From then on, changes are detected by periodic scans.
