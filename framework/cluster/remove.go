@@ -38,8 +38,8 @@ type removal struct {
 // Remove permanently removes a station from the cluster. It first drains a reachable station, for as long as that makes progress, and then
 // runs the checks. If the removal fails, Remove undoes its drain.
 //
-// With force, Remove skips the checks and goes on even if objects would lose data. It returns those objects, which stay unavailable until the
-// operator accepts the loss.
+// With force, Remove skips the checks and goes on even if objects would lose data. It returns those objects, which stay unavailable until
+// the operator accepts the loss.
 //
 // Errors: errs.NotFound; errs.Conflict if objects might lose data, if the other voters could not elect a leader, or if a station tries to
 // remove itself; errs.Unavailable without a leader, or if the station is reachable and a restore is running; those of CheckRemovable.
@@ -163,8 +163,8 @@ func (r *removal) scrub(ctx context.Context, atRisk []id.Object, stalled bool) (
 			}
 		}
 		if err != nil {
-			return false, errs.New(errs.Conflict, "replica_unverified", "Station %q was not removed, because %s cannot verify its data. %s "+
-				"To remove the station without this check, use --force.", r.station, name, errs.From(err).Text())
+			return false, errs.New(errs.Conflict, "replica_unverified", "Station %q was not removed, because %s cannot verify its data. "+
+				"%s Fix that and try again, or use --force to skip this check.", r.station, name, errs.From(err).Text())
 		}
 	}
 	return running, nil
@@ -193,6 +193,14 @@ func (r *removal) progress() (atRisk []id.Object, copied int64) {
 }
 
 func (r *removal) refusal(atRisk []id.Object) error {
+	isIntact := func(script id.Object) bool {
+		return slices.ContainsFunc(r.remaining(), func(name id.Station) bool { return !r.reportOf(name).Replicas.Of(script).Damaged })
+	}
+	if r.isRunning && !slices.ContainsFunc(atRisk, isIntact) {
+		return errs.New(errs.Conflict, "station_has_data", "Station %q was not removed, because it may have data of %s that the other "+
+			`stations have lost. Run "station cluster move %s %[1]s" to repair what is possible, resolve the losses that "station health" `+
+			"still lists, and try again.", r.station, textutil.Some(atRisk), atRisk[0])
+	}
 	if r.isRunning {
 		return errs.New(errs.Conflict, "station_has_data", "Station %q was not removed, because it cannot hand over %s. "+
 			`That needs another station that is running, is not drained and has room; see "station health". `+

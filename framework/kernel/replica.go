@@ -115,9 +115,9 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 }
 
 // Reset empties an object's local replica so that the replica can be refilled from another station. The object keeps
-// its source versions and stays in service. Reset returns errs.Conflict if the object is open, or a storage error.
-// After an error, the replica may be empty.
-func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
+// its source versions and stays in service. recovered has another station's copies of the versions that are damaged or missing here.
+// Reset returns errs.Conflict if the object is open, or a storage error. After an error, the replica may be empty.
+func (d *Dispatcher) Reset(ctx context.Context, name id.Object, recovered ...storage.Version) error {
 	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
 			return nil, errNotReplica(name)
@@ -125,7 +125,7 @@ func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
 		if err := o.latest.acknowledged(ctx); err != nil {
 			return nil, err
 		}
-		versions, err := o.versions(ctx)
+		versions, err := o.versions(ctx, recovered)
 		if err != nil {
 			return nil, err
 		}
@@ -140,16 +140,20 @@ func (d *Dispatcher) stamp() hlc.Stamp {
 	return hlc.Stamp{Time: at, Station: d.Station}
 }
 
-// versions reads all of an object's source versions, oldest first.
-func (o *object) versions(ctx context.Context) (all []storage.Version, err error) {
+// versions reads all of an object's source versions, oldest first. It prefers the recovered ones, unless they are newer than the head.
+func (o *object) versions(ctx context.Context, recovered []storage.Version) (all []storage.Version, err error) {
+	all = slices.DeleteFunc(slices.Clone(recovered), func(v storage.Version) bool { return v.Number > o.live.info.Head })
 	var missing error
 	err = model.EachVersion(ctx, o.d.Store, o.id, func(v *storage.Version) bool {
+		if slices.ContainsFunc(all, func(r storage.Version) bool { return r.Number == v.Number }) {
+			return false
+		}
 		var whole storage.Version
 		whole, missing = o.d.Store.Version(ctx, o.id, v.Number)
 		all = append(all, whole)
 		return missing != nil
 	})
-	slices.Reverse(all)
+	slices.SortFunc(all, func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) })
 	return all, cmp.Or(err, missing)
 }
 

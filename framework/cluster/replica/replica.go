@@ -16,6 +16,9 @@ type Condition struct {
 	Incomplete bool `json:"incomplete,omitzero"`
 	// Damaged is set if the script or one of its instances has lost data, and the operator has not accepted the loss.
 	Damaged bool `json:"damaged,omitzero"`
+	// DamagedLocally is set along with Damaged if this station's own disk has lost data, which another damaged replica may still have.
+	// Otherwise, the loss was copied along with the data.
+	DamagedLocally bool `json:"damaged_locally,omitzero"`
 	// Unwritable is set if storage refuses the replica's commits or files.
 	Unwritable bool `json:"unwritable,omitzero"`
 }
@@ -38,7 +41,10 @@ func NewStatus(usual Condition, exceptions map[id.Object]Condition) Status {
 		return Status{Default: usual, Exceptions: exceptions}
 	}
 	for _, c := range exceptions {
-		usual = Condition{usual.Incomplete || c.Incomplete, usual.Damaged || c.Damaged, usual.Unwritable || c.Unwritable}
+		usual.Incomplete = usual.Incomplete || c.Incomplete
+		usual.Damaged = usual.Damaged || c.Damaged
+		usual.DamagedLocally = usual.DamagedLocally || c.DamagedLocally
+		usual.Unwritable = usual.Unwritable || c.Unwritable
 	}
 	return Status{Default: usual}
 }
@@ -63,7 +69,7 @@ type Removal struct {
 }
 
 // AtRisk returns the sorted scripts that the removal could cost data. A reachable station is needed until each script runs on another
-// station, and while it has the only intact replica. A station that is not reachable is needed only if no other has a complete replica.
+// station, and while it may have data that the others have lost. An unreachable station is needed only if no other has a complete replica.
 func (r *Removal) AtRisk(scripts map[id.Object]lineage.Ownership) (atRisk []id.Object) {
 	isComplete := func(c Condition) bool { return !c.Incomplete }
 	isIntact := func(c Condition) bool { return !c.Incomplete && !c.Damaged }
@@ -72,7 +78,8 @@ func (r *Removal) AtRisk(scripts map[id.Object]lineage.Ownership) (atRisk []id.O
 		needed := r.Reachable || !r.anyOther(script, isComplete)
 		switch own := r.Status.Of(script); {
 		case l.IsOpen() && homeResponds && !home.Of(script).Incomplete:
-			needed = r.Reachable && home.Of(script).Damaged && isIntact(own) && !r.anyOther(script, isIntact)
+			mayHelp := home.Of(script).Damaged && isIntact(own) || home.Of(script).DamagedLocally && isComplete(own)
+			needed = r.Reachable && mayHelp && !r.anyOther(script, isIntact)
 		case own.Incomplete && l.Home != r.Station && l.Former != r.Station: // the station is of no help
 			needed = false
 		}

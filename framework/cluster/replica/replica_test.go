@@ -26,6 +26,7 @@ func TestStatusIsBounded(t *testing.T) {
 func TestAtRisk(t *testing.T) {
 	complete, incomplete := replica.Status{}, replica.Status{Default: replica.Condition{Incomplete: true}}
 	damaged := replica.Status{Default: replica.Condition{Damaged: true}}
+	local := replica.Status{Default: replica.Condition{Damaged: true, DamagedLocally: true}}
 	at := func(home id.Station) lineage.Ownership { return lineage.New(home, lineage.Ownership{}) }
 	for name, c := range map[string]struct {
 		script     lineage.Ownership
@@ -37,6 +38,8 @@ func TestAtRisk(t *testing.T) {
 		"its home has lost its storage":        {at("other"), true, complete, incomplete, true},
 		"runs elsewhere, on a damaged replica": {at("other"), true, complete, damaged, true},
 		"is damaged everywhere":                {at("other"), true, damaged, damaged, false},
+		"has copied the station's loss":        {at("other"), true, local, damaged, false},
+		"is damaged on both disks":             {at("other"), true, local, local, true},
 		"still runs on the station":            {at("old"), true, complete, complete, true},
 		"is still moving away":                 {at("old").MoveTo("other"), true, complete, complete, true},
 		"is about to open on the station":      {at("other").MoveTo("old"), true, incomplete, complete, true},

@@ -29,6 +29,7 @@ const stuckTime = 15 * time.Second
 type findings struct {
 	writable   bool
 	losses     []storage.Loss
+	local      []storage.Loss                  // the losses that were not inherited
 	faults     map[id.Object]replica.Condition // the scripts that are damaged, or whose files are refused
 	incomplete []id.Object                     // sorted
 	status     replica.Status
@@ -114,19 +115,24 @@ func (c *Replicator) hasData() bool {
 func (c *Replicator) findFaults(ctx context.Context, writable bool) {
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
-	losses, err := c.Ledger.Losses(ctx)
+	local, err := c.Ledger.store.Losses(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil { // otherwise storage is down, which health reports, and the earlier losses still apply
-		c.found.losses = losses
+		c.found.local, c.found.losses = local, c.Ledger.withInherited(local)
 	}
 	faults := map[id.Object]replica.Condition{}
 	for _, loss := range c.found.losses {
 		faults[loss.Object.Script()] = replica.Condition{Damaged: true}
 	}
+	for _, loss := range c.found.local {
+		faults[loss.Object.Script()] = replica.Condition{Damaged: true, DamagedLocally: true}
+	}
 	note := func(object id.Object, err error) {
 		if hasCode(err, codeFileRefused) {
-			faults[object.Script()] = replica.Condition{Damaged: faults[object.Script()].Damaged, Unwritable: true}
+			is := faults[object.Script()]
+			is.Unwritable = true
+			faults[object.Script()] = is
 		}
 	}
 	for object, w := range c.pulls.wanted {

@@ -303,7 +303,13 @@ func (l *Ledger) Load(ctx context.Context, object id.Object) (storage.Object, er
 
 // Losses is the method of storage.Storage, but also returns inherited losses.
 func (l *Ledger) Losses(ctx context.Context) ([]storage.Loss, error) {
-	all, err := l.store.Losses(ctx)
+	local, err := l.store.Losses(ctx)
+	return l.withInherited(local), err
+}
+
+// withInherited returns storage's losses together with the inherited ones, sorted by object.
+func (l *Ledger) withInherited(local []storage.Loss) []storage.Loss {
+	all := slices.Clone(local)
 	l.mu.Lock()
 	inherited := maps.Clone(l.now.Losses)
 	l.mu.Unlock()
@@ -315,7 +321,7 @@ func (l *Ledger) Losses(ctx context.Context) ([]storage.Loss, error) {
 		all = append(all, loss.Loss)
 	}
 	slices.SortFunc(all, func(a, b storage.Loss) int { return strings.Compare(string(a.Object), string(b.Object)) })
-	return all, err
+	return all
 }
 
 // AcceptLosses is the method of storage.Storage, but also ends inherited losses.

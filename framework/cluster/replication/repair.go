@@ -1,11 +1,16 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // A damaged replica is repaired by replacing it with the home's, if that is intact. The replacement starts a new incarnation in storage,
@@ -67,4 +72,48 @@ func (c *Replicator) repair(ctx context.Context, object id.Object, home id.Stati
 		c.Log.Warn("cannot repair a damaged replica", "object", object, "home", home, "error", err)
 	}
 	return nil
+}
+
+// versionsRequest requests an object's source versions, except those with the given numbers.
+type versionsRequest struct {
+	Object id.Object `json:"object"`
+	Except []uint64  `json:"except"`
+}
+
+// intactVersions returns the requested versions with their source. It omits the damaged ones, which storage reports as a loss.
+func (c *Replicator) intactVersions(ctx context.Context, _ id.Station, q versionsRequest) (all []storage.Version, failed error) {
+	err := model.EachVersion(ctx, c.Store, q.Object, func(listed *storage.Version) bool {
+		if slices.Contains(q.Except, listed.Number) {
+			return false
+		}
+		v, err := c.Store.Version(ctx, q.Object, listed.Number)
+		if err == nil {
+			all = append(all, v)
+		} else if !errs.Is(err, errs.Corrupt) {
+			failed = err
+		}
+		return failed != nil
+	})
+	return all, cmp.Or(err, failed)
+}
+
+// fetchLostVersions returns the peer's versions that are damaged or missing here. Parts do not carry versions, but replacing a replica ends
+// all of its losses.
+func (t *transfer) fetchLostVersions(ctx context.Context) ([]storage.Version, error) {
+	if t.object.IsInstance() {
+		return nil, nil
+	}
+	q := versionsRequest{Object: t.object}
+	own, err := t.intactVersions(ctx, t.Station, q)
+	if err != nil {
+		return nil, err
+	}
+	for i := range own {
+		q.Except = append(q.Except, own[i].Number)
+	}
+	lost, err := t.remote.versions(ctx, t.from, q)
+	if hasCode(err, "unsupported_request") && !t.repairs { // a replica must be able to catch up with a home of version 0.2.0
+		return nil, nil
+	}
+	return lost, err
 }

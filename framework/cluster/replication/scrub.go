@@ -86,14 +86,14 @@ func (c scrubber) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// awaitReview waits until Status includes all losses.
+// awaitReview waits until Status includes all of storage's losses.
 func (c scrubber) awaitReview(ctx context.Context) error {
 	isUnreported := func(loss storage.Loss) bool {
 		_, known := c.Registry.Ownership(loss.Object)
-		return known && !c.Status().Of(loss.Object.Script()).Damaged
+		return known && !c.Status().Of(loss.Object.Script()).DamagedLocally
 	}
 	for {
-		losses, err := c.Ledger.Losses(ctx)
+		losses, err := c.Ledger.store.Losses(ctx)
 		if err != nil || !slices.ContainsFunc(losses, isUnreported) {
 			return err
 		}

@@ -16,8 +16,9 @@ import (
 // snapshot stages a complete download of an object, to replace this station's replica. The replica stays intact until the last part
 // has arrived, because all replicas might be replaced at the same time, and the sending station's disk might fail during the transfer.
 type snapshot struct {
-	replaces lineage.CommitID // the head of the replica
-	includes lineage.CommitID // a commit that the download must contain, or else the replica's changes would be lost
+	replaces lineage.CommitID  // the head of the replica
+	includes lineage.CommitID  // a commit that the download must contain, or else the replica's changes would be lost
+	versions []storage.Version // the source versions that the replica has lost
 
 	file  *os.File // holds all parts but the last; nil until a part is staged
 	sizes []int    // size of each part in the file
@@ -83,7 +84,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 	if now.at != s.replaces || !download.Contains(s.includes) {
 		return errs.New(errs.Unavailable, "", "The history of the object %q changed during replication.", object)
 	}
-	err = c.resetLocked(ctx, object)
+	err = c.resetLocked(ctx, object, s.versions...)
 	if err == nil {
 		err = c.inherit(ctx, losses...)
 	}

@@ -110,12 +110,14 @@ func (s shop) damageTotal(m *stationtest.Member) {
 	s.whileStopped(m, "state/shop/state.tsv", damageTotalIn)
 }
 
-func damageTotalIn(path string) error {
+func damageTotalIn(path string) error { return replaceIn(path, "\ntotal\t", "\ntotaL\t") }
+
+func replaceIn(path, old, replacement string) error {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(path, bytes.ReplaceAll(text, []byte("\ntotal\t"), []byte("\ntotaL\t")), 0o600)
+	return os.WriteFile(path, bytes.ReplaceAll(text, []byte(old), []byte(replacement)), 0o600)
 }
 
 // TestReplaceAllServers replaces each station of a cluster with a join and a removal, without pauses, while clients keep writing.
@@ -368,6 +370,51 @@ func TestRemoveFindsUnreadDamage(t *testing.T) {
 	s.run(other, "station files get shop logo - | cmp - logo")
 	s.await(other, "GET", "/objects/branch:north", "", `"total":1`)
 	s.awaitNoLoss(other)
+}
+
+// TestRemoveRepairsVersions removes the home, while the other station has lost one version's source and another version's record.
+func TestRemoveRepairsVersions(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	old, other := s.Members[0], s.Members[1]
+	s.SaveSource(t, old, "shop", ordersScript+" -- second")
+	s.SaveSource(t, old, "shop", ordersScript+" -- third")
+	s.AwaitSource(t, "shop", ordersScript+" -- third", 3)
+	s.whileStopped(other, "versions/shop", func(dir string) error {
+		return errors.Join(os.Remove(dir+"/v1.lua"), replaceIn(dir+"/metadata.tsv", "\n2\t", "\nx\t"))
+	})
+	s.run(other, "station cluster remove station1")
+	if r := s.Request("GET", other, "/health/summary", ""); strings.Contains(r.Body, "was removed") {
+		t.Errorf("health still includes the removed station: %s", r.Body)
+	}
+	old.Kill()
+	s.await(other, "GET", "/api/objects/shop/diff?from=1&to=2", "", "-- second")
+	s.awaitNoLoss(other)
+}
+
+// TestRemoveKeepsDamagedReplica checks that a damaged station stays while it has a file that the other one has lost.
+func TestRemoveKeepsDamagedReplica(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, 2)
+	first, leaving := s.Members[0], s.Members[1]
+	s.upload(first, "logo", 10)
+	s.upload(first, "photo", 10)
+	s.await(leaving, "GET", "/api/objects/shop@station2/files", "", "photo")
+	s.whileStopped(first, "files/shop", func(dir string) error { return errors.Join(os.Remove(dir+"/logo"), os.Remove(dir+"/photo")) })
+	s.whileStopped(leaving, "files/shop/photo", os.Remove)
+	s.await(leaving, "GET", "/api/objects/shop@station2/files/photo", "", "damaged")
+	testenv.Eventually(t, "the removal is refused", func() error {
+		out, err := s.try(first, "station cluster remove station2")
+		if err == nil {
+			t.Fatal("the only copy of the logo was removed")
+		}
+		if !strings.Contains(out, "station cluster move shop station2") { // the cluster may not have a leader yet
+			return errors.New(out)
+		}
+		return nil
+	})
+	s.Move(t, "shop", leaving)
+	s.run(first, "station files get shop logo - | cmp - logo")
 }
 
 // TestRemoveKeepsUnknownLoss checks that a loss that names no object does not leave the cluster with its station.
