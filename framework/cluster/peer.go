@@ -77,6 +77,14 @@ func (n *Node) Active() []id.Station {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].state().active() })
 }
 
+// ActiveMembers is like Active, but omits a removed station, which stays connected for a moment. It takes the registry's lock.
+func (n *Node) ActiveMembers() []id.Station {
+	return slices.DeleteFunc(n.Active(), func(name id.Station) bool {
+		_, isMember := n.Registry.Station(name)
+		return !isMember
+	})
+}
+
 // location is the address of a station. When two locations differ, the one with the higher Since wins.
 type location struct {
 	Address string `json:"address"`

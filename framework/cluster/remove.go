@@ -172,7 +172,7 @@ func (r *removal) scrub(ctx context.Context, atRisk []id.Object, stalled bool) (
 
 // remaining returns the stations that respond and will stay in the cluster.
 func (r *removal) remaining() []id.Station {
-	return slices.DeleteFunc(append(r.Active(), r.me.Station), func(name id.Station) bool { return name == r.station })
+	return slices.DeleteFunc(append(r.ActiveMembers(), r.me.Station), func(name id.Station) bool { return name == r.station })
 }
 
 // stallTimeout is how long a drain may make no progress. It covers a new home that waits for running jobs, or for a silent station.

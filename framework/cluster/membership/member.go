@@ -57,10 +57,7 @@ func (m *Member) Stations() []id.Station {
 
 // ActivePeers implements Cluster.
 func (m *Member) ActivePeers() []id.Station {
-	return slices.DeleteFunc(m.Node.Active(), func(name id.Station) bool {
-		_, isMember := m.Node.Registry.Station(name) // a removed station stays connected for a moment
-		return !isMember
-	})
+	return m.Node.ActiveMembers()
 }
 
 // ForwardHTTP implements Cluster.
