@@ -10,7 +10,6 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup/schedule"
 	"github.com/dbbasic/station/framework/model/instance"
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -21,22 +20,14 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 	if err := only.Check(); selects && err != nil {
 		return nil, err
 	}
-	backups, err := x.BackupSchedule.List(ctx)
-	if err != nil && errs.From(err).Code != schedule.CodeOff {
-		return nil, err
-	}
-	replaced, err := x.BackupSchedule.ListReplaced(ctx)
+	all, err := x.BackupSchedule.List(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if at := parseTime(p["at"]); !at.IsZero() {
-		backups = slices.DeleteFunc(backups, func(b schedule.Backup) bool { return b.Time.After(at) })
+		all.Backups = slices.DeleteFunc(all.Backups, func(b schedule.Backup) bool { return b.Time.After(at) && !schedule.IsReplaced(b.ID) })
 	}
-	all := slices.Concat(replaced, backups)
-	if len(replaced) > 0 {
-		slices.SortStableFunc(all, func(a, b schedule.Backup) int { return b.Time.Compare(a.Time) })
-	}
-	list := &apitypes.BackupList{Backups: convertAll(all, toBackup)}
+	list, backups := &apitypes.BackupList{Backups: convertAll(all.Backups, toBackup), Unreadable: all.Unreadable}, all.Scheduled()
 	if selects {
 		found, err := x.BackupSchedule.Find(x.req.r.Context(), backups, only)
 		if err != nil {
@@ -59,6 +50,8 @@ func toBackup(b *schedule.Backup) apitypes.Backup {
 		Foreign:      b.Foreign,
 		Inconsistent: b.Inconsistent,
 		Replaced:     schedule.IsReplaced(b.ID),
+		Migration:    b.Migration,
+		StationID:    b.Station,
 	}
 }
 
@@ -112,14 +105,6 @@ func (x backupHandler) startBackupTask(ctx context.Context, start func() error) 
 
 // restoreKept serves POST /api/restore. As with an uploaded backup, reading stops if the client disconnects.
 func (x backupHandler) restoreKept(ctx context.Context, _ id.Object, p args) error {
-	if schedule.IsReplaced(p["backup_id"]) {
-		r, err := x.BackupSchedule.OpenReplaced(x.req.r.Context(), p["backup_id"])
-		if err != nil {
-			return err
-		}
-		defer r.Close() //nolint:errcheck // read-only
-		return x.restoreFrom(ctx, r, p)
-	}
 	return x.BackupSchedule.Restore(x.req.r.Context(), p["backup_id"], func(r io.Reader) (all bool, err error) {
 		return p["object"] == "" && !p.is("dry_run"), x.restoreFrom(ctx, r, p)
 	})

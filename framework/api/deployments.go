@@ -55,6 +55,7 @@ func (x deploymentHandler) readDeployRequest() (deploys.Request, error) {
 		Target:   sent.DeploymentID,
 		Prune:    sent.Prune,
 		Force:    sent.Force,
+		Discard:  sent.Discard,
 		Author:   author,
 		Message:  sent.Message,
 		Commit:   sent.Commit,
@@ -114,7 +115,8 @@ func (x deploymentHandler) createDeployment(ctx context.Context, _ id.Object, _ 
 	if r.Force {
 		x.req.entry.Detail += ", forced"
 	}
-	return &apitypes.Deployed{Confirmation: confirm(fmt.Sprintf("Deployment %d is live", d.Number)), Deployment: new(toDeployment(d))}, nil
+	live := confirm(fmt.Sprintf("Deployment %d is live", d.Number))
+	return &apitypes.Deployed{Confirmation: live, Deployment: new(toDeployment(d)), Notes: toNotes(d.Notes)}, nil
 }
 
 // deployments serves GET /api/deployments. The cursor is the number of the last deployment on the previous page.

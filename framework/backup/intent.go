@@ -20,7 +20,7 @@ import (
 // steps, the restore stages its exports in storage and records which object it is about to replace.
 const (
 	intentKey = "replacing"
-	// startedKey holds Restored.Saved from when a restore first changes something until a restore has finished.
+	// startedKey is where version 0.2.0 kept Task.Saved.
 	startedKey = "started"
 )
 
@@ -60,12 +60,6 @@ func (m *Manager) setRecord(ctx context.Context, key string, record json.RawMess
 	return m.Staging.Update(ctx, func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
 		return map[string]json.RawMessage{key: record}, nil
 	})
-}
-
-// started returns the record under startedKey, and reports whether there is one. It does no I/O.
-func (m *Manager) started() (saved string, found bool) {
-	found = m.hasStaging() && json.Unmarshal(m.Staging.Record(startedKey), &saved) == nil
-	return saved, found
 }
 
 // wayBack returns a sentence that says how to restore a backup of replaced objects, or "" if saved is empty.
@@ -111,13 +105,16 @@ func (m *Manager) recoverRestore(ctx context.Context) error {
 	if !m.hasStaging() {
 		return nil
 	}
-	err := m.Staging.Load(ctx)
-	if err != nil {
+	if err := m.Staging.Load(ctx); err != nil {
+		return err
+	}
+	if err := m.convertStarted(ctx); err != nil {
 		return err
 	}
 	var in intent
 	if record := m.Staging.Record(intentKey); record != nil {
 		if err := json.Unmarshal(record, &in); err != nil {
+			// The restore's Task keeps this in health, and names the backups that have the object.
 			m.Log.Error("the record of an interrupted restore is damaged", "error", err, "what_to_do", finishAdvice)
 		}
 	}
@@ -143,6 +140,11 @@ const finishAdvice = `run "station restore" again to restore the remaining objec
 
 // finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
 func (m *Manager) finishReplacing(ctx context.Context, in intent) error {
+	if in.Moves != "" { // a rename takes effect when it deletes the original
+		if exists, err := m.Sources.Inventory.Exists(ctx, in.Moves); exists || err != nil {
+			return err
+		}
+	}
 	exists, err := m.Sources.Inventory.Exists(ctx, in.Object)
 	if err == nil && !exists {
 		err = m.needRoom(ctx, in.Room) // otherwise each attempt would fill the disk
@@ -198,17 +200,11 @@ func (m *Manager) replacing() id.Object {
 // HealthReasons reports a failed or interrupted restore, which is critical if it has left an object without its data. It does no I/O.
 func (m *Manager) HealthReasons(context.Context) []health.Reason {
 	s := m.status()
-	saved, started := m.started()
 	switch {
-	case s.changing(), s.Replacing == "" && !started:
+	case s.changing():
 		return nil
 	case s.Replacing == "":
-		return []health.Reason{{
-			Kind:    health.ReasonRestore,
-			Grade:   health.Warning,
-			Problem: "A restore did not finish, so some objects may be restored and others not.",
-			Advice:  `Run "station restore" again to finish it.` + wayBack(saved),
-		}}
+		return m.taskReasons()
 	}
 	r := health.Reason{
 		Kind:    health.ReasonRestore,

@@ -81,7 +81,7 @@ func (r *restore) restoreModule(ctx context.Context, item Item, versions []stora
 	here, missing := r.Sources.Lookup(item.ID)
 	differs := !item.Removed && here.Hash != versions[len(versions)-1].Hash
 	keep := slices.ContainsFunc(r.Sources.Users(item.ID), func(user id.Object) bool { return !r.targets[user] })
-	keep = keep || missing == nil && r.As != "" && r.As != r.Only
+	keep = keep || missing == nil && (r.As != "" && r.As != r.Only || r.backup.Migrations != nil) // the next deployment builds on it
 	r.numbers[item.ID], err = r.Sources.Imports.RestoreModule(ctx, item.Path, versions, differs && !keep)
 	if err == nil && differs {
 		r.done.Modules = append(r.done.Modules, RestoredModule{Path: item.Path, Kept: keep})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -26,8 +27,16 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 		return err
 	}
 	r.plan = Restored{Backup: r.backup.Manifest}
+	if !r.Rename {
+		r.task = r.newTask()
+	}
 	if err := r.selectItems(ctx); err != nil {
 		return err
+	}
+	if r.Rename {
+		if err := r.selectRenamed(); err != nil {
+			return err
+		}
 	}
 	if err := r.checkNoLostState(); err != nil {
 		return err
@@ -60,7 +69,7 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 			"The object %q already exists, so nothing was restored. Confirm that existing objects may be replaced.", r.plan.Objects[i].ID)
 	}
 	r.warnOfMessages(ctx)
-	return r.checkRoom(ctx)
+	return cmp.Or(r.warnOfOthers(ctx), r.checkRoom(ctx))
 }
 
 func (r *restore) exportOf(object id.Object) staged { return r.exports[section{objectsFolder, object}] }
@@ -135,7 +144,7 @@ func (r *restore) selectItems(ctx context.Context) error {
 	if err := r.selectMounted(ctx); err != nil {
 		return err
 	}
-	r.targets, r.kept = map[id.Object]bool{}, map[id.Object]bool{}
+	r.targets, r.kept, r.retires = map[id.Object]bool{}, map[id.Object]bool{}, map[id.Object]bool{}
 	for i, item := range r.items {
 		target := r.target(item.ID)
 		r.targets[target] = true
@@ -187,7 +196,7 @@ func (r *restore) takeOver() error {
 }
 
 // planDeletions returns the objects to delete that are not in r.targets yet, instances first, and adds them there. These are the objects
-// that the backup records as absent, the instances that cannot outlive them, and the mounted instances that restored tenants did not have.
+// that the backup records or proves as absent, and the instances that cannot outlive them.
 func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject, err error) {
 	todo, err := r.surplus(ctx)
 	if err != nil {
@@ -201,6 +210,7 @@ func (r *restore) planDeletions(ctx context.Context) (deletions []RestoredObject
 		if exists {
 			todo = append(todo, object)
 		}
+		r.retires[object] = r.Rename // otherwise a restore has created it, so its name is free again
 	}
 	found := map[id.Object]bool{}
 	for ; len(todo) > 0; todo = todo[1:] {
@@ -293,7 +303,7 @@ func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.O
 			return nil, err
 		}
 		if !r.targets[name] {
-			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "", r.Force)
+			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "" && r.backup.Migrations == nil, r.Force)
 		}
 	}
 	return nil, nil
@@ -318,15 +328,39 @@ func (r *restore) withheld(ctx context.Context, item Item, target id.Object) ([]
 	return nil, nil
 }
 
+// warnOfOthers adds warnings about what the restore leaves as it is.
+func (r *restore) warnOfOthers(ctx context.Context) error {
+	for _, t := range r.tasks() {
+		if t.key() != r.task.key() && !r.reverses(&t) {
+			r.plan.Warnings = append(r.plan.Warnings, t.problem()+" "+t.advice())
+		}
+	}
+	if r.Only != "" || r.backup.Replaced {
+		return nil
+	}
+	all, err := r.Sources.Inventory.All(ctx)
+	var others []id.Object
+	for _, s := range all {
+		if !s.Module && !r.targets[s.Object] {
+			others = append(others, s.Object)
+		}
+	}
+	if len(others) > 0 {
+		r.plan.Warnings = append(r.plan.Warnings, "Scripts that the backup lacks stay, with their data: "+textutil.Some(others)+".")
+	}
+	return err
+}
+
 // warnOfMessages adds a warning if the restore cannot promise that each message is applied exactly once.
 func (r *restore) warnOfMessages(ctx context.Context) {
-	if r.Only == "" && len(r.backup.Failed) == 0 && !r.backup.Inconsistent && !slices.ContainsFunc(r.plan.Objects, isReplaced) {
+	if r.Rename || r.Only == "" && len(r.backup.Failed) == 0 && !r.backup.Inconsistent && !slices.ContainsFunc(r.plan.Objects, isReplaced) {
 		return
 	}
 	for i, p := range r.plan.Objects {
 		uses := i < len(r.items) && r.exportOf(r.items[i].ID).Messages
 		if !uses && (p.Replaced || p.ID.IsInstance()) {
-			uses, _ = r.Archives.UsesMessages(ctx, p.ID) // damaged data must not block its own repair
+			found, err := r.Archives.UsesMessages(ctx, p.ID)
+			uses = found || err != nil && p.Replaced // damaged data must not block its own repair
 		}
 		if uses {
 			r.plan.Warnings = append(r.plan.Warnings, "This restore includes objects that use messages, such as "+string(p.ID)+

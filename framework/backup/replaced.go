@@ -32,10 +32,10 @@ func (m *Manager) freezeHere(ctx context.Context, from id.Station, objects []id.
 	return nil
 }
 
-// freeze freezes the restore's objects on all active stations until ctx is done, and keeps r.frozen up to date. A station that is late,
-// or whose freeze has ended, is not asked again: it may have accepted a write that the restore has not saved.
-func (r *restore) freeze(ctx context.Context) {
-	names := maps.Clone(r.targets)
+// freeze freezes the restore's objects on all active stations until r.freezing is done, and keeps r.frozen up to date. A station that
+// is late, or whose freeze has ended, is not asked again: it may have accepted a write that the restore has not saved.
+func (r *restore) freeze() {
+	ctx, names := r.freezing, maps.Clone(r.targets)
 	for object := range r.targets { // see instances.Manager.CheckNotRestoring
 		if object.IsInstance() {
 			names[id.Object(instance.All(object.Script()))] = true
@@ -65,6 +65,47 @@ func (r *restore) freeze(ctx context.Context) {
 	})
 }
 
+// freezeWithMounts freezes objects and their mounted instances, unless this is a dry run. It returns all of them, and makes them the targets.
+func (r *restore) freezeWithMounts(ctx context.Context, objects ...id.Object) ([]id.Object, error) {
+	r.targets = map[id.Object]bool{}
+	add := func(more []id.Object) {
+		for _, object := range more {
+			r.targets[object] = true
+		}
+		if !r.DryRun && len(more) > 0 {
+			r.freeze()
+		}
+	}
+	add(objects)
+	var all []id.Object
+	for _, object := range objects {
+		if !object.IsInstance() {
+			continue
+		}
+		mounted, err := r.Sources.Instances.AwaitMounted(ctx, object)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, mounted...)
+	}
+	add(all)
+	return slices.Sorted(maps.Keys(r.targets)), nil
+}
+
+// writeFrozen writes the given objects and ends the backup. It fails if it cannot read one of them.
+func (c *creation) writeFrozen(ctx context.Context, objects []id.Object) error {
+	for _, object := range objects {
+		if err := c.add(ctx, sources.Listed{Object: object}); err != nil {
+			return err
+		}
+		if f := c.manifest.Failed; len(f) > 0 {
+			return errs.New(errs.Unavailable, "", "Cannot read %s: %s", f[0].Name, f[0].Error)
+		}
+	}
+	c.listLosses(ctx, func(object id.Object) bool { return slices.Contains(objects, object) })
+	return c.close()
+}
+
 // checkFrozen returns an error unless an object's home has refused its writes since before they were saved, or the data may be discarded.
 func (r *restore) checkFrozen(p *RestoredObject) error {
 	if r.Discard || !p.Replaced && !p.ID.IsInstance() { // only an instance can be created by a call
@@ -82,7 +123,7 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	var lacks *Failure
 	r.done.Saved, err = r.SaveReplaced(ctx, func(w io.Writer) (Manifest, error) {
 		c := r.newCreation(ctx, w, cmp.Or(r.As, r.Only))
-		c.manifest.Replaced = true
+		c.manifest.Replaced, c.manifest.Scope = true, r.task.Scope
 		if err := r.writeReplaced(ctx, c); err != nil {
 			return Manifest{}, err
 		}
@@ -92,6 +133,9 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 		if lacks != nil && !r.Discard {
 			return Manifest{}, errs.New(errs.Unavailable, "", "Cannot read %s: %s", lacks.Name, lacks.Error)
 		}
+		if err := c.close(); err != nil {
+			return Manifest{}, err
+		}
 		if r.checkRoom(ctx) != nil {
 			return Manifest{}, errs.New(errs.Unavailable, "", "The disk has no room for both the saved and the restored data.")
 		}
@@ -100,6 +144,8 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	switch {
 	case ctx.Err() != nil:
 		return errs.Wrap(errs.Unavailable, "backup.Restore", context.Cause(ctx), "The restore was canceled. Nothing was changed.")
+	case err != nil && r.Rename:
+		return errs.New(errs.Unavailable, "", "Nothing was renamed, because the data could not be saved first. %s", errs.From(err).Text())
 	case err != nil && !r.Discard && slices.ContainsFunc(r.plan.Objects, isReplaced):
 		return errs.New(errs.Conflict, "needs_discard", "Nothing was restored, because the current data could not be saved first. %s "+
 			"Fix that and try again, or pass --discard to restore anyway.", errs.From(err).Text())
@@ -133,7 +179,8 @@ func (r *restore) writeReplaced(ctx context.Context, c *creation) error {
 		}
 		r.Progress(Progress{Saving: true, Done: i + 1, Total: len(r.plan.Objects)})
 	}
-	for _, object := range slices.Sorted(maps.Keys(r.kept)) { // otherwise the reversal would delete them
+	maps.DeleteFunc(r.kept, func(object id.Object, _ bool) bool { return r.targets[object] }) // deleted with its tenant
+	for _, object := range slices.Sorted(maps.Keys(r.kept)) {                                 // otherwise the reversal would delete them
 		if err := c.add(ctx, sources.Listed{Object: object}); err != nil {
 			return err
 		}
@@ -151,5 +198,5 @@ func (r *restore) writeReplaced(ctx context.Context, c *creation) error {
 		}
 	}
 	c.listLosses(ctx, func(object id.Object) bool { return r.targets[object] })
-	return c.close()
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -100,7 +101,7 @@ func (r *restore) checkNewName(ctx context.Context, item Item, target id.Object)
 	if e.Index {
 		return errs.New(errs.Invalid, "bad_parameter", "%q has instances, so it cannot become one. Select \"%[1]s:NAME\" instead.", item.ID)
 	}
-	if i := slices.IndexFunc(e.Receivers, r.Only.Has); i >= 0 && !r.Force {
+	if i := slices.IndexFunc(e.Receivers, r.Only.Has); i >= 0 && !r.Force && !r.Rename {
 		return errs.New(errs.Conflict, "messages_waiting", "In this backup, %q has undelivered messages, which would still go to %q. "+
 			"Make a new backup once they have been delivered, or pass --force and cancel them.", item.ID, e.Receivers[i])
 	}
@@ -111,7 +112,7 @@ func (r *restore) checkNewName(ctx context.Context, item Item, target id.Object)
 	return r.Sources.Instances.CheckName(ctx, target, p)
 }
 
-// checkMax refuses copies that would exceed `object.instances.max`. The limit does not block a repair or the renaming of old IDs.
+// checkMax refuses copies that would exceed `object.instances.max`. The limit does not block a repair or a rename.
 func (r *restore) checkMax(ctx context.Context) error {
 	type group struct{ script, tenant id.Object }
 	copies := map[group]int{}
@@ -124,7 +125,7 @@ func (r *restore) checkMax(ctx context.Context) error {
 	}
 	for g, n := range copies {
 		policy, _ := r.Sources.Instances.Policy(g.script) // a script that does not load has no limit
-		if policy == nil || r.Force {
+		if policy == nil || r.Force || r.Rename {
 			continue
 		}
 		existing, err := r.Sources.Instances.Mounted(ctx, g.tenant, g.script)
@@ -154,6 +155,10 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 	}
 	e := r.exportOf(item.ID)
 	life := cmp.Or(owner.Life, retired.Life)
+	if retired.Successor != "" && !r.targets[retired.Successor] && !e.Remnant {
+		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf("%s was renamed to %s, which this restore leaves as it is. "+
+			"To replace that one instead, pass --as %[2]s.", target, retired.Successor))
+	}
 	if life == "" && target != item.ID {
 		return r.Sources.Instances.CheckNoOutbox(ctx, target, owner.Settings)
 	}
@@ -171,13 +176,53 @@ func (r *restore) mayBeTenant(item Item) bool {
 	return target.IsInstance() && (p == nil || p.Tenants || r.exportOf(item.ID).Record.Tenants)
 }
 
-// surplus returns the mounted instances that the restored tenants did not have at the time of the backup. It adds those to r.kept that
-// the backup could not read, or has only under an old ID that is not selected.
+// surplus returns the instances in the restore's scope, and the restored tenants' mounted instances, that did not exist at the time of the
+// backup. It adds those to r.kept that the backup may have failed to read, or has but does not restore, possibly under an old ID.
 func (r *restore) surplus(ctx context.Context) (names []id.Object, err error) {
 	skipped := map[id.Object]bool{}
 	for _, item := range r.backup.Objects {
-		if instance.IsOldID(item.ID) && !r.targets[item.ID] {
-			skipped[item.ID] = true
+		skipped[item.ID] = !r.targets[item.ID] && (r.As == "" || instance.IsOldID(item.ID))
+	}
+	mayHaveExisted := func(name id.Object) bool {
+		return skipped[name] || skipped[instance.OldID(name)] || slices.ContainsFunc(r.backup.Failed, func(f Failure) bool { return f.mayHide(name) })
+	}
+	owners, err := r.unrestored(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for name, life := range owners {
+		keep := mayHaveExisted(name)
+		if keep && life != nil { // it must not pass to another tenant
+			live, err := r.liveRecord(ctx, name)
+			if err != nil {
+				return nil, err
+			}
+			keep = live.Tenant == *life
+		}
+		if keep {
+			r.kept[name] = true
+		} else {
+			names, r.retires[name] = append(names, name), life == nil
+		}
+	}
+	return names, nil
+}
+
+// unrestored returns the candidates for surplus. For a restored tenant's mounted instance, the value is that tenant's life in the backup.
+func (r *restore) unrestored(ctx context.Context) (map[id.Object]*string, error) {
+	found := map[id.Object]*string{}
+	for _, only := range r.task.Scope.Selectors {
+		prefix, many := only.Stem()
+		if !many || r.task.Scope.Sparse {
+			continue
+		}
+		for name, err := range r.Sources.Inventory.Instances(ctx, string(prefix)) {
+			if err != nil {
+				return nil, err
+			}
+			if only.Matches(name) {
+				found[name] = nil
+			}
 		}
 	}
 	for _, item := range r.items {
@@ -188,19 +233,18 @@ func (r *restore) surplus(ctx context.Context) (names []id.Object, err error) {
 		if err != nil {
 			return nil, err
 		}
-		for _, name := range slices.DeleteFunc(mounted, func(name id.Object) bool { return r.targets[name] }) {
-			unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool {
-				return instance.Selector(f.Name).Matches(name) || f.Name == oldIDsOf(item.ID)
-			})
-			switch live, err := r.liveRecord(ctx, name); {
-			case err != nil:
-				return nil, err
-			case (unread || skipped[instance.OldID(name)]) && live.Tenant == r.exportOf(item.ID).Record.Life:
-				r.kept[name] = true
-			default:
-				names = append(names, name)
-			}
+		for _, name := range mounted {
+			found[name] = new(r.exportOf(item.ID).Record.Life)
 		}
 	}
-	return names, nil
+	maps.DeleteFunc(found, func(name id.Object, _ *string) bool { return r.targets[name] })
+	return found, nil
+}
+
+// mayHide reports whether the failure may be the reason that a backup lacks an instance. A failure that names no objects may concern any.
+func (f Failure) mayHide(name id.Object) bool {
+	if only := instance.Selector(f.Name); only.Check() == nil {
+		return only.Matches(name) || !f.Lost && only.Has(name)
+	}
+	return f.Name != deploymentRecords && f.Name != UnfinishedRestore
 }

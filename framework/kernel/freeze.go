@@ -59,7 +59,7 @@ func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
 	for set, ctx := range d.freezes.sets.Range {
 		if _, frozen := set.(*sync.Map).Load(name); frozen && ctx.(context.Context).Err() == nil {
 			return errs.New(errs.Unavailable, model.Restoring,
-				"The object %q is being restored. Nothing was changed. Try again later.", name).WithRetryAfter(5 * time.Second)
+				"The object %q is being restored or saved. Nothing was changed. Try again later.", name).WithRetryAfter(5 * time.Second)
 		}
 	}
 	return nil

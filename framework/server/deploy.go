@@ -13,6 +13,7 @@ func (s *Server) createDeploy() part {
 		Local:    s.table("deployments"),
 		Registry: s.Sources.Registry,
 		Log:      s.log,
+		MaxUndo:  s.MaxUndo,
 	})
 	return part{load: s.openSources, start: s.Deploy.Start, health: s.Deploy.HealthReasons}
 }

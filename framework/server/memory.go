@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/server/config"
+	"github.com/dbbasic/station/framework/services/revert"
 	"github.com/dbbasic/station/sdk/heap"
 )
 
@@ -49,6 +51,11 @@ func fitMemory(ctx context.Context, c *Config) (plugin int64) {
 	heap.SetLimit(b.heap)
 	c.Limits.Kernel.Warm, c.requestMemory = b.warm, b.requests
 	return b.plugin
+}
+
+// maxUndo returns the size limit of an undo in bytes. An undo needs about 15 times its size, so the limit is a sixteenth of the heap.
+func (c *Config) maxUndo() int {
+	return int(min(cmp.Or(c.requestMemory/4, revert.MaxBytes), revert.MaxBytes))
 }
 
 // availableMemory returns the machine's memory or the limit of the process's cgroup, whichever is less. With an error, it returns a guess.

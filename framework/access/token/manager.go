@@ -131,14 +131,14 @@ func decode(name string, stored json.RawMessage) *record {
 // List returns all tokens, including expired ones, sorted by name.
 func (m *Manager) List() []Token { return slices.Clone(m.current().tokens) }
 
-// Naming returns the name of an unexpired token whose scope names a tenant, or "" if there is none.
-func (m *Manager) Naming(tenant id.Object) string {
+// Naming returns the names of the unexpired tokens whose scope names a tenant.
+func (m *Manager) Naming(tenant id.Object) (names []string) {
 	for _, t := range m.current().tokens {
 		if t.Only.Names(tenant) && !t.Expired(time.Now()) {
-			return t.Name
+			names = append(names, t.Name)
 		}
 	}
-	return ""
+	return names
 }
 
 // Verify returns the credential for a secret. It returns errs.Unauthorized if the secret is unknown, expired or revoked.

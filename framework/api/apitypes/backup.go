@@ -32,7 +32,7 @@ type RestoredObject struct {
 	Deleted       bool         `json:"deleted,omitzero"`        // the object does not exist afterward, as at the time of the backup
 	Removed       bool         `json:"removed,omitzero"`        // the object has no script file, as in the backup
 	WithheldHosts []string     `json:"withheld_hosts,omitzero"` // host names that the script declares but the object does not serve
-	RenumberedBy  uint64       `json:"renumbered_by,omitzero"`  // amount added to the version numbers
+	RenumberedBy  uint64       `json:"renumbered_by,omitzero"`  // amount added to the numbers of the versions that the station lacked
 	PausedJobs    int          `json:"paused_jobs,omitzero"`    // waiting jobs and schedules
 	Notes         []DeployNote `json:"notes,omitzero"`          // warnings about the script and the restored data
 }

@@ -7,6 +7,8 @@ type BackupList struct {
 	OK
 	Backups []Backup `json:"backups"`
 	Latest  *Backup  `json:"latest,omitzero"` // the newest good backup in the list that has the requested object, if any
+
+	Unreadable []string `json:"unreadable,omitzero"` // a sentence for each station or snapshot that is missing from the list
 }
 
 // Backup is a backup that the station keeps.
@@ -18,7 +20,9 @@ type Backup struct {
 	Foreign   bool   `json:"foreign"`   // made by another station or before this station lost its data
 	Replaced  bool   `json:"replaced"`  // holds what a restore replaced; is kept in the data folder for seven days, and is never the latest
 
-	Inconsistent bool `json:"inconsistent"` // a restore can lose or repeat messages between objects
+	Inconsistent bool       `json:"inconsistent"`        // a restore can lose or repeat messages between objects
+	Migration    bool       `json:"migration,omitzero"`  // the replaced objects were saved before a migration
+	StationID    id.Station `json:"station_id,omitzero"` // in a list, a station that can read the backup
 }
 
 // BackupStatus describes the scheduled backups. Only Scheduled is present if no station has backup settings.

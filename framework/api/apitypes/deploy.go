@@ -20,8 +20,9 @@ type DeployRequest struct {
 	Rollback     bool   `json:"rollback,omitzero"`
 	DeploymentID uint64 `json:"deployment_id,omitzero"`
 
-	Prune bool `json:"prune,omitzero"` // take sources out of service that the project deployed earlier but that are not in Files
-	Force bool `json:"force,omitzero"` // overwrite conflicts, go back past a migration, or risk the loss of instances
+	Prune   bool `json:"prune,omitzero"`   // take sources out of service that the project deployed earlier but that are not in Files
+	Force   bool `json:"force,omitzero"`   // overwrite conflicts, go back past a migration, or risk the loss of instances
+	Discard bool `json:"discard,omitzero"` // migrate data even if it cannot be saved first
 
 	Message string `json:"message,omitzero"` // at most 1,024 bytes
 	Commit  string `json:"commit,omitzero"`  // the Git commit; at most 128 bytes
@@ -154,7 +155,8 @@ type DeployProblem struct {
 // Deployed confirms that a release is live. Its migrations might still be running.
 type Deployed struct {
 	Confirmation
-	Deployment *Deployment `json:"deployment,omitzero"` // omitted if nothing changed, in which case no deployment is recorded
+	Deployment *Deployment  `json:"deployment,omitzero"` // omitted if nothing changed, in which case no deployment is recorded
+	Notes      []DeployNote `json:"notes,omitzero"`      // the backups that were saved before migrations
 }
 
 // Deployment is the record of a deployment.

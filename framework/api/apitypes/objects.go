@@ -177,6 +177,7 @@ type SourceRequest struct {
 	Path    string            `json:"path,omitzero"`    // script file for a new object; defaults to its ID plus ".lua"
 	Message string            `json:"message,omitzero"` // at most 4,096 bytes
 	Force   bool              `json:"force,omitzero"`   // go back past a migration, or risk the loss of instances
+	Discard bool              `json:"discard,omitzero"` // migrate data even if it cannot be saved first
 }
 
 // Source is an object's live script.
@@ -246,6 +247,7 @@ type RollbackRequest struct {
 	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
 	Message   string      `json:"message,omitzero"`
 	Force     bool        `json:"force,omitzero"`   // go back past a migration, or risk the loss of instances
+	Discard   bool        `json:"discard,omitzero"` // migrate data even if it cannot be saved first
 	DryRun    bool        `json:"dry_run,omitzero"` // make the checks, but change nothing
 }
 

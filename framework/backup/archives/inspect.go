@@ -4,14 +4,17 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/messages"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
@@ -62,6 +65,7 @@ func (*versionSink) File(_ storage.File, content io.Reader) error {
 // Inspection describes an export that this station can restore.
 type Inspection struct {
 	First, Head uint64               // numbers of the oldest and the newest version
+	Code        map[uint64]string    // identifies the source and the modules of each version; see codeOf
 	Uses        map[storage.Use]bool // module versions that any version uses
 	Modules     []PinnedModule       // modules that the newest version runs with
 	Hosts       []string             // host names that the newest version declares
@@ -130,9 +134,9 @@ func (i *inspector) File(f storage.File, content io.Reader) error {
 
 func (i *inspector) Version(v storage.Version) error {
 	if i.First == 0 {
-		i.First = v.Number
+		i.First, i.Code = v.Number, map[uint64]string{}
 	}
-	i.Head = v.Number
+	i.Head, i.Code[v.Number] = v.Number, codeOf(&v)
 	i.Padding += -int64(len(v.Text)) & (diskBlock - 1)
 	for _, u := range v.Uses {
 		if !sources.IsModule(u.Module) {
@@ -144,6 +148,39 @@ func (i *inspector) Version(v storage.Version) error {
 		i.inspectHead(v)
 	}
 	return i.validator.Version(v)
+}
+
+// codeOf returns a hash of a version's source and of the sources of its modules.
+func codeOf(v *storage.Version) string {
+	code := v.Hash
+	for _, u := range v.Uses {
+		code += " " + string(u.Module) + " " + u.Hash
+	}
+	return storage.Hash([]byte(code))
+}
+
+// KeptVersions returns the number up to which the versions of an export keep their numbers if it replaces an object: that of the last
+// version that the object has too, with the same code, before any that differs. If own is set, the export is known to be of this very
+// object, so the versions that a restore has dropped get their numbers back.
+func (m *Manager) KeptVersions(ctx context.Context, object id.Object, e *Inspection, own bool) (kept uint64, err error) {
+	here := map[uint64]string{}
+	err = model.EachVersion(ctx, m.code.Store, object, func(v *storage.Version) bool {
+		here[v.Number] = codeOf(v)
+		return false
+	})
+	if err != nil && !errs.Is(err, errs.Corrupt) { // damaged data must not block its own repair
+		return 0, err
+	}
+	for _, number := range slices.Sorted(maps.Keys(e.Code)) {
+		code, found := here[number]
+		if found && code != e.Code[number] {
+			break
+		}
+		if found || own && kept > 0 {
+			kept = number
+		}
+	}
+	return kept, nil
 }
 
 func (i *inspector) inspectHead(v storage.Version) {

@@ -16,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/archive"
@@ -40,13 +41,17 @@ type Restoration struct {
 	Replace      bool   // an existing object is deleted first
 	WithoutHosts bool   // the object does not serve the host names that its script declares
 	Modules      ModuleNumbers
-	Renumbered   uint64 // for an instance, what the restore has added to its script's version numbers
+	Renumbered   uint64 // for an instance, what the restore has added to its script's version numbers above Kept
 	Foreign      bool   // for an instance, the export's version numbers are those of another script
+
+	First, Kept uint64    // the versions from First up to Kept keep their numbers; see KeptVersions
+	Exported    hlc.Time  // the export has all changes up to this time
+	Moves       id.Object // if set, the instance is no copy, but takes the place of this one
 }
 
 // Imported is the result of Manager.Restore.
 type Imported struct {
-	Renumbered uint64         // the amount that was added to the version numbers
+	Renumbered uint64         // the amount that was added to the version numbers above Restoration.Kept
 	Paused     int            // number of jobs and schedules that are paused until an operator resumes them
 	Notes      []sources.Note // see sources.Manager.CheckRestored
 }
@@ -110,7 +115,11 @@ func (m *Manager) importHere(ctx context.Context, how Restoration, r io.Reader) 
 	if err != nil {
 		return Imported{}, err
 	}
-	return Imported{Renumbered: done.Head - how.Head, Paused: done.Paused, Notes: done.Notes}, nil
+	result := Imported{Paused: done.Paused, Notes: done.Notes}
+	if how.Kept < how.Head {
+		result.Renumbered = done.Head - how.Head
+	}
+	return result, nil
 }
 
 // importInstance is importHere for an instance. It also works while the script is out of service.
@@ -144,7 +153,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sources.RetryTime)
 	defer cancel()
 	if e.header.Object != e.object {
-		if err := m.code.Instances.Renamed(ctx, e.object, earlier); err != nil {
+		if err := m.code.Instances.Renamed(ctx, e.object, earlier, e.restore.Moves != ""); err != nil {
 			return done, err
 		}
 	}
@@ -152,7 +161,11 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 		return done, err
 	}
 	done.Notes = append(m.code.CheckRestored(ctx, e.object), m.checkSkippedMigrations(ctx, s.Script, e)...)
-	done.Paused, err = scheduler.Queue{Kernel: m.code.Kernel}.PausedJobs(ctx, e.object, e.header.Object)
+	original := e.header.Object
+	if e.restore.Moves != "" {
+		original = e.object
+	}
+	done.Paused, err = scheduler.Queue{Kernel: m.code.Kernel}.PausedJobs(ctx, e.object, original)
 	if errs.Is(err, errs.Source) { // the jobs stay paused, uncounted
 		return done, nil
 	}
@@ -200,8 +213,11 @@ func (m *Manager) streamArchive(ctx context.Context, object id.Object, r io.Read
 	defer stop()
 	stay := context.AfterFunc(ctx, stop)
 	var before bytes.Buffer
-	if e.after != (archive.After{}) {
-		if err := archive.WriteAfter(&before, e.after); err != nil {
+	if after := e.after; after != (archive.After{}) {
+		if e.restore.Kept > 0 && !object.IsInstance() { // storage then accepts the rewriter's numbers
+			after.Head = e.restore.First - 1
+		}
+		if err := archive.WriteAfter(&before, after); err != nil {
 			return false, err
 		}
 	}

@@ -57,7 +57,7 @@ func (u unpack) Begin(h archive.Header) error {
 }
 
 func (u unpack) State(c storage.StateChange) error {
-	if c.Key != history.ImportNote(c.Stamp).Key {
+	if c.Key != history.ImportNote(0, c.Stamp).Key {
 		u.add("state", c)
 	}
 	return nil

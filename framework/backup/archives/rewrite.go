@@ -27,6 +27,7 @@ import (
 const (
 	headerPart   = "object.tsv"
 	versionParts = "versions/"
+	sourcePart   = "versions/v%d.lua"
 	statePart    = "state.tsv"
 	versionList  = "versions/metadata.tsv"
 	logParts     = "logs/"
@@ -36,25 +37,31 @@ const (
 // maxLogPart is the maximum size in bytes of a log part that is renumbered. An export writes parts of up to 1 MiB plus one entry.
 const maxLogPart = 128 << 20
 
-// rewriter modifies an archive while it is being streamed to storage. It edits the metadata of each version. If storage is going to
-// renumber the versions, the rewriter also updates the version numbers in the history and the log. Invalid lines are passed through for the
-// validator to report. It also ends long requests; see jobs.AfterRestore.
+// rewriter modifies an archive while it is being streamed to storage. It edits the metadata of each version. If the object's ID was used
+// before, it renumbers the versions, also in the history and the log. Invalid lines are passed through for the validator to report. It also
+// ends long requests; see jobs.AfterRestore.
 type rewriter struct {
 	edit     func(*storage.Version)
 	after    archive.After         // zero if the versions keep their numbers
 	notes    []storage.StateChange // added to the state, so that they are stored atomically with the object
 	dataOnly bool                  // the versions are dropped, because an ordinary object becomes an instance
+	moves    bool                  // the original does not run any more jobs
+	kept     uint64                // see Restoration
+	copies   bool                  // all versions keep their numbers, so a copy of the newest is added: an object's head never goes back
 
 	to          *tar.Writer
-	state       [][]byte // held back until the version list has been read
-	first, last uint64   // the numbers of the oldest and the newest version in the archive
+	state       [][]byte        // held back until the version list has been read
+	first, last uint64          // the numbers of the oldest and the newest version in the archive
+	newest      storage.Version // after editing
 }
 
 func newRewriter(e *validator) *rewriter {
 	now, _ := e.code.Kernel.Clock.Next()
 	stamp := hlc.Stamp{Time: now, Station: e.code.Kernel.Station}
-	w := &rewriter{edit: e.editVersion, after: e.after, notes: []storage.StateChange{history.ImportNote(stamp)}}
+	w := &rewriter{edit: e.editVersion, after: e.after, moves: e.restore.Moves != "", kept: e.restore.Kept}
+	w.notes = []storage.StateChange{history.ImportNote(e.restore.Exported, stamp)}
 	if !e.object.IsInstance() {
+		w.copies = w.kept == e.restore.Head && w.kept > 0 && w.after != (archive.After{})
 		return w
 	}
 	w.dataOnly = e.restore.Head > 0
@@ -62,7 +69,7 @@ func newRewriter(e *validator) *rewriter {
 		w.notes = append(w.notes, storage.StateChange{Key: keyspace.Instance, Value: instance.Record{}.Value(), Stamp: stamp})
 	}
 	// An instance's history refers to the versions of its script.
-	w.after, w.first, w.last = archive.After{Head: e.restore.Renumbered}, 1, maxNumber
+	w.after, w.first, w.last = archive.After{Head: w.kept + e.restore.Renumbered}, 1, maxNumber
 	if w.dataOnly || e.restore.Foreign { // no version is in range, so an undo by version never matches
 		w.after.Head, w.last = 1, 0
 	}
@@ -118,6 +125,8 @@ func (w *rewriter) copyPart(h *tar.Header, content io.Reader) (err error) {
 		return w.copyVersions(content)
 	case strings.HasPrefix(h.Name, versionParts) && w.dataOnly:
 		return nil
+	case strings.HasPrefix(h.Name, versionParts) && renumbers:
+		return w.copySource(h, content)
 	case strings.HasPrefix(h.Name, logParts) && renumbers:
 		return w.copyLog(h, content)
 	}
@@ -147,10 +156,18 @@ func (w *rewriter) copyVersions(content io.Reader) error {
 		lines = [][]byte{[]byte(text.VersionsHeader)}
 	}
 	editLines(lines, text.VersionsColumns, w.editVersion)
+	if w.copies {
+		v := w.newest
+		v.Number, v.Time, v.Author = w.after.Head+1, time.Now().UTC().Truncate(time.Microsecond), "station"
+		v.Message = fmt.Sprintf("Restored version %d from a backup", w.last)
+		lines = append(lines, text.Seal(text.AppendVersion(nil, &v), 0))
+	}
 	if w.after != (archive.After{}) {
 		editLines(w.state, text.StateColumns, w.editChange)
 	}
-	editLines(w.state, text.StateColumns, editJob)
+	if !w.moves {
+		editLines(w.state, text.StateColumns, editJob)
+	}
 	for _, note := range w.notes {
 		w.state = withNote(w.state, note)
 	}
@@ -159,6 +176,22 @@ func (w *rewriter) copyVersions(content io.Reader) error {
 	}
 	w.state = nil
 	return w.writePart(versionList, lines)
+}
+
+// copySource writes the text of a version under its new number.
+func (w *rewriter) copySource(h *tar.Header, content io.Reader) error {
+	var number uint64
+	if _, err := fmt.Sscanf(h.Name, sourcePart, &number); err != nil {
+		return badArchive("The archive has the unexpected entry %q.", h.Name)
+	}
+	lines, err := readLines(content) // the validator limits the size
+	if err != nil {
+		return err
+	}
+	if err := w.writePart(fmt.Sprintf(sourcePart, w.renumber(number)), lines); err != nil || !w.copies || number != w.last {
+		return err
+	}
+	return w.writePart(fmt.Sprintf(sourcePart, w.after.Head+1), lines)
 }
 
 // withNote inserts a note among the lines of the state, which are a header followed by the keys in order.
@@ -182,6 +215,8 @@ func (w *rewriter) copyCounts(part string, content io.Reader) error {
 		switch name := string(cols[0]); {
 		case ok && name == "keys":
 			return fmt.Appendf(nil, "keys\t%d", n+uint64(len(w.notes)))
+		case ok && name == "versions" && w.copies:
+			return fmt.Appendf(nil, "versions\t%d", n+1)
 		case w.dataOnly && (name == "head" || name == "versions"):
 			return []byte(name + "\t0")
 		}
@@ -202,12 +237,15 @@ func (w *rewriter) copyLog(h *tar.Header, content io.Reader) error {
 	return w.writePart(h.Name, lines)
 }
 
-// renumber returns the number that storage assigns to a version, or 0 if the version is not in the archive.
+// renumber returns the number that a version gets, or 0 if the version is not in the archive.
 func (w *rewriter) renumber(version uint64) uint64 {
 	if version < w.first || version > w.last {
 		return 0
 	}
-	return w.after.Renumber(version, w.first)
+	if version <= w.kept {
+		return version
+	}
+	return w.after.Renumber(version, max(w.first, w.kept+1))
 }
 
 func (w *rewriter) editVersion(cols [][]byte, _ text.Verdict) []byte {
@@ -220,6 +258,8 @@ func (w *rewriter) editVersion(cols [][]byte, _ text.Verdict) []byte {
 	}
 	w.last = v.Number
 	w.edit(&v)
+	v.Number = w.renumber(v.Number)
+	w.newest = v
 	return text.AppendVersion(nil, &v)
 }
 

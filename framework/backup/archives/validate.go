@@ -181,5 +181,5 @@ func (e *validator) removedHead() uint64 {
 	case e.after == archive.After{}:
 		return e.last
 	}
-	return e.after.Renumber(e.last, e.first)
+	return e.after.Renumber(e.last, min(max(e.first, e.restore.Kept+1), e.last))
 }

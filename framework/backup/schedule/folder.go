@@ -35,17 +35,17 @@ const (
 )
 
 var (
-	backupName  = regexp.MustCompile(`^` + nameStem + `(?:-(incomplete|degraded))?(-inconsistent)?\.tar$`)
+	backupName  = regexp.MustCompile(`^` + nameStem + `(?:-(incomplete|degraded))?(-inconsistent)?(-migration)?\.tar$`)
 	partialName = regexp.MustCompile(`^\.?` + nameStem + `\.partial(\.\d+\.tmp)?$`) // includes the temporary files of folder.WriteFile
 )
 
-func (f *localFolder) list(context.Context) (backups []Backup, err error) {
+func (f *localFolder) list(context.Context) (found Listing, err error) {
 	entries, err := os.ReadDir(f.path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		return found, nil
 	}
 	if err != nil {
-		return nil, err
+		return found, err
 	}
 	for _, entry := range entries {
 		match := backupName.FindStringSubmatch(entry.Name())
@@ -61,15 +61,16 @@ func (f *localFolder) list(context.Context) (backups []Backup, err error) {
 			continue
 		}
 		if err != nil {
-			return nil, err
+			return found, err
 		}
 		b := Backup{ID: entry.Name(), Time: started, Size: info.Size(), State: Good, Series: match[2], Inconsistent: match[4] != ""}
 		if match[3] != "" {
 			b.State = State(match[3])
 		}
-		backups = append(backups, b)
+		b.Migration = match[5] != ""
+		found.Backups = append(found.Backups, b)
 	}
-	return backups, nil
+	return found, nil
 }
 
 func (f *localFolder) room(ctx context.Context) (int64, error) {
@@ -113,6 +114,9 @@ func (f *localFolder) create(ctx context.Context, series string, write source) (
 	}
 	if m.Inconsistent {
 		name += "-inconsistent"
+	}
+	if m.Migrations != nil {
+		name += "-migration"
 	}
 	return filepath.Base(name) + ".tar", folder.Rename(stem+".partial", name+".tar")
 }

@@ -11,13 +11,6 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Table stores the scheduler's record. A standalone station uses a reserved.Table, and a cluster uses its registry. See reserved.Table for
-// a description of the methods.
-type Table interface {
-	Records() map[string]json.RawMessage
-	Update(ctx context.Context, change func(records map[string]json.RawMessage) (map[string]json.RawMessage, error)) error
-}
-
 const recordKey = "schedule"
 
 // record is the scheduler's durable state. It is stored with the station's data and is not included in backups, so it is lost if and only
@@ -47,7 +40,7 @@ func (r *record) annotate(backups []Backup) []Backup {
 	for i := range backups {
 		b := &backups[i]
 		b.Time = b.Time.Truncate(time.Second) // so that the time in a listing selects the backup
-		b.Foreign = b.Series != r.Series && !slices.Contains(r.Inherited, b.Series)
+		b.Foreign = !IsReplaced(b.ID) && b.Series != r.Series && !slices.Contains(r.Inherited, b.Series)
 		if slices.Contains(r.Damaged, b.ID) {
 			b.State = Damaged
 		}

@@ -52,8 +52,9 @@ func TestResticLeftovers(t *testing.T) {
 	_ = killed.wait(nil) // reports the signal
 
 	must(t, r.save(ctx, ourSeries, whole))
-	backups, err := r.list(ctx)
+	found, err := r.list(ctx)
 	must(t, err)
+	backups := found.Backups
 	if len(backups) != 1 || backups[0].State != Good || backups[0].Size != 5 || backups[0].Series != ourSeries || !backups[0].Inconsistent {
 		t.Fatalf("got %+v, want one good but inconsistent backup", backups)
 	}

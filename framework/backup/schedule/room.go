@@ -46,7 +46,7 @@ func (s *Scheduler) makeRoom(ctx context.Context, r *record, candidates []Backup
 		return err
 	}
 	var ids []string
-	for _, b := range candidates {
+	for _, b := range slices.DeleteFunc(candidates, func(b Backup) bool { return s.isNeeded(b.ID) }) {
 		ids, room = append(ids, b.ID), room+b.Size
 		if b.counts() && b.Time.After(r.Displaced) {
 			r.Displaced = b.Time

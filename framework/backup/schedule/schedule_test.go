@@ -38,6 +38,7 @@ func (m memoryTable) Update(_ context.Context, change func(map[string]json.RawMe
 type standalone struct{}
 
 func (standalone) HasLeader() bool           { return true }
+func (standalone) Stations() []id.Station    { return nil }
 func (standalone) ActivePeers() []id.Station { return nil }
 
 // fixture is a test scheduler that uses the default settings and backs up to a folder. Its backups are not valid archives and would fail
@@ -58,6 +59,7 @@ func newFixture(t *testing.T) *fixture {
 		Log:      slog.New(slog.DiscardHandler),
 		Cluster:  standalone{},
 		Table:    table,
+		Needed:   func(string) bool { return false },
 		IsEmpty:  func(context.Context) bool { return false },
 		Create:   writes(backup.Manifest{}, nil),
 	})}
@@ -291,7 +293,7 @@ func TestCloneIsForeign(t *testing.T) {
 	f.wantProblem("")
 }
 
-type fullTable struct{ Table }
+type fullTable struct{ backup.Table }
 
 func (fullTable) Update(context.Context, func(map[string]json.RawMessage) (map[string]json.RawMessage, error)) error {
 	return errors.New("the disk is full")

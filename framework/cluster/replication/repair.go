@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -74,25 +75,44 @@ func (c *Replicator) repair(ctx context.Context, object id.Object, home id.Stati
 	return nil
 }
 
+// replaceIfRestored makes the first copy of an object that may have been restored replace the replica. A restore keeps version numbers of
+// the deleted object, and only a replacement can store versions below the newest.
+func (t *transfer) replaceIfRestored(ctx context.Context) error {
+	source, _ := t.Registry.Source(t.object)
+	if source.Earlier == 0 {
+		return nil
+	}
+	t.replace = true
+	info, err := storage.FindObject(ctx, t.Store.Objects, t.object)
+	if err == nil && info.Head <= source.Earlier { // the newest version must arrive first
+		return errOtherIncarnation(t.object)
+	}
+	return err
+}
+
+// versionsPage is the size in bytes after which a response has no further versions.
+const versionsPage = 1 << 20
+
 // versionsRequest requests an object's source versions, except those with the given numbers.
 type versionsRequest struct {
 	Object id.Object `json:"object"`
 	Except []uint64  `json:"except"`
 }
 
-// intactVersions returns the requested versions with their source. It omits the damaged ones, which storage reports as a loss.
+// intactVersions returns a page of the requested versions with their source. It omits the damaged ones, which storage reports as a loss.
 func (c *Replicator) intactVersions(ctx context.Context, _ id.Station, q versionsRequest) (all []storage.Version, failed error) {
+	size := 0
 	err := model.EachVersion(ctx, c.Store, q.Object, func(listed *storage.Version) bool {
 		if slices.Contains(q.Except, listed.Number) {
 			return false
 		}
 		v, err := c.Store.Version(ctx, q.Object, listed.Number)
 		if err == nil {
-			all = append(all, v)
+			all, size = append(all, v), size+len(v.Text)
 		} else if !errs.Is(err, errs.Corrupt) {
 			failed = err
 		}
-		return failed != nil
+		return failed != nil || size >= versionsPage
 	})
 	return all, cmp.Or(err, failed)
 }
@@ -104,16 +124,27 @@ func (t *transfer) fetchLostVersions(ctx context.Context) ([]storage.Version, er
 		return nil, nil
 	}
 	q := versionsRequest{Object: t.object}
-	own, err := t.intactVersions(ctx, t.Station, q)
-	if err != nil {
+	if _, err := q.readAll(ctx, t.Station, t.intactVersions); err != nil {
 		return nil, err
 	}
-	for i := range own {
-		q.Except = append(q.Except, own[i].Number)
-	}
-	lost, err := t.remote.versions(ctx, t.from, q)
+	lost, err := q.readAll(ctx, t.from, t.remote.versions)
 	if hasCode(err, "unsupported_request") && !t.repairs { // a replica must be able to catch up with a home of version 0.2.0
 		return nil, nil
 	}
 	return lost, err
+}
+
+// readAll returns all pages of a station's versions, and adds their numbers to q.Except.
+func (q *versionsRequest) readAll(
+	ctx context.Context, at id.Station, read rpc.Func[id.Station, versionsRequest, []storage.Version],
+) (all []storage.Version, err error) {
+	for {
+		page, err := read(ctx, at, *q)
+		if err != nil || len(page) == 0 {
+			return all, err
+		}
+		for _, v := range page {
+			all, q.Except = append(all, v), append(q.Except, v.Number)
+		}
+	}
 }

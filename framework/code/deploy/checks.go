@@ -112,18 +112,29 @@ const passedTime = 5 * time.Minute
 
 // passed identifies the last plan that passed its checks on this station.
 type passed struct {
-	planID string
-	at     time.Time
+	planID    string
+	forecasts []*sources.Forecast // for each step
+	at        time.Time
 }
 
-func (m *Manager) setPassed(planID string) {
+func (m *Manager) setPassed(p *Plan) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.passed = passed{planID, time.Now()}
+	m.passed = passed{planID: p.ID, at: time.Now()}
+	for _, s := range p.steps {
+		m.passed.forecasts = append(m.passed.forecasts, s.Forecast)
+	}
 }
 
-func (m *Manager) hasPassed(planID string) bool {
+// reusePassed reports whether the requested plan has recently passed its checks. If so, it sets the forecasts that they made.
+func (m *Manager) reusePassed(p *Plan) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.passed.planID == planID && time.Since(m.passed.at) < passedTime
+	if m.passed.planID != p.request.PlanID || time.Since(m.passed.at) >= passedTime {
+		return false
+	}
+	for i, f := range m.passed.forecasts {
+		p.steps[i].Forecast = f
+	}
+	return true
 }

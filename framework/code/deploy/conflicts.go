@@ -76,6 +76,9 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 		}
 		return []Conflict{{Object: s.Object, Path: s.Path, Removed: true}}, nil
 	}
+	if restored, err := m.isRestored(ctx, p, server); restored || err != nil {
+		return nil, err
+	}
 	if s.Held && server.Version != base.Version {
 		c, err := m.rollbackConflict(ctx, p, server)
 		if err != nil || len(c.OlderModules) > 0 {
@@ -102,6 +105,28 @@ func (m *Manager) findConflicts(ctx context.Context, p *Plan, s *sources.Step, s
 		}
 	}
 	return all, nil
+}
+
+// isRestored reports whether a restore has dropped the versions that the last deployments stored, and the source is again what those
+// deployments replaced without a conflict. It then has no change that the project lacks.
+func (m *Manager) isRestored(ctx context.Context, p *Plan, server sources.Served) (bool, error) {
+	for _, d := range p.earlier {
+		i := slices.IndexFunc(d.Changes, func(c Change) bool { return c.Object == server.Object })
+		if i < 0 {
+			continue
+		}
+		c := d.Changes[i]
+		if c.Forced || c.After == server.Version {
+			return false, nil
+		}
+		if _, err := m.source(ctx, c.Object, c.After); !errs.Is(err, errs.NotFound) {
+			return false, nil // the ordinary comparison reports a version that it needs and cannot read
+		}
+		if before, err := m.source(ctx, c.Object, c.Before); !errs.Is(err, errs.NotFound) {
+			return storage.Hash(before) == server.Hash, err
+		}
+	}
+	return false, nil
 }
 
 // rollbackConflict returns the conflict that arises when a deployment would replace the older module versions that a rolled-back object

@@ -7,85 +7,177 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/services/migrate"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Backups saves objects before their migration; see backup.Manager.
+type Backups interface {
+	Large(ctx context.Context, script id.Object, instances bool, limit int64) ([]id.Object, error)
+	SaveMigrating(ctx context.Context, script id.Object, objects []id.Object, migrations []string) (wayBack string, err error)
+}
+
+const (
+	maxTried = 1000 // instances on which a migration is tried
+	// slowdown is the measured ratio of an object's downtime to the time of its dry run, which saves nothing, records no history and does
+	// not wait for storage.
+	slowdown = 3
 )
 
 // dryRun tries the pending migrations of a plan that has no obstacle, and records the results in its steps.
 func (m *Manager) dryRun(ctx context.Context, p *Plan) error {
 	for i := range p.steps {
-		if err := m.tryMigrations(ctx, p, &p.steps[i]); err != nil {
+		s := &p.steps[i]
+		s.Forecast = &sources.Forecast{}
+		if len(s.Migrations) == 0 {
+			continue
+		}
+		large, err := m.largeObjects(ctx, s)
+		if err != nil { // SaveLarge decides whether that stops the change
+			s.Caveats = append(s.Caveats, errs.From(err).Text())
+		}
+		if err := m.tryMigrations(ctx, p, s, large, migration.DryRunTime); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// tryMigrations dry-runs a step's migrations on this station's replica.
-func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step) error {
-	pending := s.Migrations
-	if len(pending) == 0 {
-		return nil
+// undoLimit returns the size in bytes up to which an undo can be relied on. It leaves room for as many other changes.
+func (m *Manager) undoLimit(s *sources.Step) int64 {
+	if live, _ := m.Sources.Lookup(s.Object); s.Script.History().Excludes("") || live.Script != nil && live.Script.History().Excludes("") {
+		return 0
 	}
-	if policy, err := s.Script.Instances(); err != nil {
-		return err
-	} else if policy != nil {
-		return m.tryOnInstances(ctx, p, s)
-	}
-	report, err := migrate.DryRun(ctx, m.Sources.Kernel, s.Object, s.Script)
-	for _, r := range report.Migrations {
-		if i := slices.IndexFunc(pending, func(other sources.Migration) bool { return other.Name == r.Name }); i >= 0 {
-			pending[i] = sources.Migration{
-				Name: r.Name, Batches: r.Batches, Finished: r.Done, KeysChanged: r.KeysChanged, CursorIgnored: r.CursorIgnored,
-			}
-		}
-		if r.Err != nil {
-			p.addProblem(MigrationCheck, s, r.Name, errs.From(r.Err).Text(), errs.From(r.Err).Line)
-		}
-	}
-	return err
+	return int64(min(m.MaxUndo, m.Sources.Kernel.Limits.History.Size) / 2)
 }
 
-// maxTried is the number of instances on which a migration is tried.
-const maxTried = 1000
+// largeObjects returns the objects that would exceed undoLimit if each of a step's new migrations changed all of their keys.
+func (m *Manager) largeObjects(ctx context.Context, s *sources.Step) ([]id.Object, error) {
+	policy, err := s.Script.Instances()
+	if err != nil || len(s.NewMigrations) == 0 || m.Backups == nil {
+		return nil, err
+	}
+	return m.Backups.Large(ctx, s.Object, policy != nil, m.undoLimit(s)/int64(len(s.NewMigrations)))
+}
 
-// tryOnInstances is tryMigrations for a script with instances. It adds up the results of as many instances as time allows, and stops at the
-// first failure.
-func (m *Manager) tryOnInstances(ctx context.Context, p *Plan, s *sources.Step) error {
+// tryMigrations dry-runs a step's migrations on this station's replica. For a script with instances, it starts with the large ones, adds up
+// the results of as many as the time limit allows, and stops at the first failure.
+func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, large []id.Object, limit time.Duration) error {
+	s.Forecast = &sources.Forecast{Large: large}
+	objects, err := m.objectsToTry(ctx, s)
+	if err != nil {
+		return err
+	}
 	for i := range s.Migrations {
 		s.Migrations[i].Finished = true
 	}
-	tried, began := 0, time.Now()
-	for name, err := range m.Sources.Inventory.Instances(ctx, instance.Prefix(s.Object)) {
-		if err != nil {
-			return err
-		}
-		if tried == maxTried || time.Since(began) > migration.DryRunTime {
+	began, problems := time.Now(), p.ProblemCount
+	for tried, object := range objects {
+		if tried == maxTried || time.Since(began) > limit {
 			s.Caveats = append(s.Caveats, fmt.Sprintf("The migrations were tried on only the first %d instances.", tried))
+			s.Forecast.Partial = s.Forecast.Partial || tried < len(large)
 			return nil
 		}
-		tried++
-		report, err := migrate.DryRun(ctx, m.Sources.Kernel, name, s.Script)
-		if errs.Is(err, errs.NotFound) { // deleted in the meantime
+		report, err := migrate.DryRun(ctx, m.Sources.Kernel, object, s.Script, limit)
+		if errs.Is(err, errs.NotFound) && object.IsInstance() { // deleted in the meantime
 			continue
-		}
-		for _, r := range report.Migrations {
-			if i := slices.IndexFunc(s.Migrations, func(other sources.Migration) bool { return other.Name == r.Name }); i >= 0 {
-				sum := &s.Migrations[i]
-				sum.Batches += r.Batches
-				sum.KeysChanged += r.KeysChanged
-				sum.Finished, sum.CursorIgnored = sum.Finished && r.Done, sum.CursorIgnored || r.CursorIgnored
-			}
-			if r.Err != nil {
-				p.addProblem(MigrationCheck, s, r.Name, errs.From(r.Err).Text()+" (on "+string(name)+")", errs.From(r.Err).Line)
-				return nil
-			}
-		}
-		if err != nil {
+		} else if err != nil {
 			return err
+		}
+		p.addResults(s, object, report.Migrations)
+		m.addForecast(p, s, object, &report)
+		if p.ProblemCount > problems {
+			return nil
 		}
 	}
 	return nil
+}
+
+// objectsToTry returns a step's own object, or its large instances followed by others, until there are more than maxTried.
+func (m *Manager) objectsToTry(ctx context.Context, s *sources.Step) ([]id.Object, error) {
+	if policy, err := s.Script.Instances(); policy == nil {
+		return []id.Object{s.Object}, err
+	}
+	objects := slices.Clone(s.Forecast.Large)
+	for name, err := range m.Sources.Inventory.Instances(ctx, instance.Prefix(s.Object)) {
+		if err != nil || len(objects) > maxTried {
+			return objects, err
+		}
+		if !slices.Contains(s.Forecast.Large, name) {
+			objects = append(objects, name)
+		}
+	}
+	return objects, nil
+}
+
+// addResults adds the results of one object's dry run to s.Migrations.
+func (p *Plan) addResults(s *sources.Step, object id.Object, results []migrate.Result) {
+	for _, r := range results {
+		if i := slices.IndexFunc(s.Migrations, func(other sources.Migration) bool { return other.Name == r.Name }); i >= 0 {
+			sum := &s.Migrations[i]
+			sum.Batches += r.Batches
+			sum.KeysChanged += r.KeysChanged
+			sum.Finished, sum.CursorIgnored = sum.Finished && r.Done, sum.CursorIgnored || r.CursorIgnored
+		}
+		if r.Err == nil {
+			continue
+		}
+		message := errs.From(r.Err).Text()
+		if object.IsInstance() {
+			message += " (on " + string(object) + ")"
+		}
+		p.addProblem(MigrationCheck, s, r.Name, message, errs.From(r.Err).Line)
+	}
+}
+
+// addForecast adds one object's dry run to s.Forecast. If the dry run stopped early, the migration may write any amount.
+func (m *Manager) addForecast(p *Plan, s *sources.Step, object id.Object, r *migrate.Report) {
+	f := s.Forecast
+	f.Downtime, f.Partial = max(f.Downtime, slowdown*r.Time), f.Partial || r.Partial
+	irreversible := r.Stopped != "" || r.Unrecorded || r.UndoSize > m.undoLimit(s)
+	if irreversible && len(s.NewMigrations) > 0 && s.Version != 1 && !slices.Contains(f.Large, object) { // a new object has no data
+		f.Large = append(f.Large, object)
+	}
+	limit := int64(m.Sources.Kernel.Limits.State)
+	grows := fmt.Sprintf("The migration would grow %s to about %.1f MiB, but limits.state is %s, so the object would stay unavailable.",
+		object, float64(r.Size)/(1<<20), textutil.Size(limit))
+	switch {
+	case r.Stopped == "": // the dry run itself fails at the limit
+	case r.Size > max(limit, r.SizeBefore) && !p.request.Force:
+		p.addProblem(DataCheck, s, "", grows+" Raise the limit, or use --force.", 0)
+	case r.Size > max(limit, r.SizeBefore):
+		f.Warnings = append(f.Warnings, grows)
+	case r.Partial:
+		f.Warnings = append(f.Warnings, fmt.Sprintf("The dry run cannot tell how much of the migration of %s is left, "+
+			"so the object may exceed limits.state (%s).", object, textutil.Size(limit)))
+	}
+}
+
+// SaveLarge implements sources.Options.SaveLarge. Without a plan's dry run, it makes a short one, whose failure does not stop the change.
+func (m *Manager) SaveLarge(ctx context.Context, s sources.Step) (string, error) {
+	if exists, err := m.Sources.Inventory.Exists(ctx, s.Object); !exists || s.Forecast != nil && len(s.Migrations) == 0 {
+		return "", err
+	}
+	large, err := m.largeObjects(ctx, &s)
+	if err != nil {
+		return "", err
+	}
+	switch {
+	case s.Forecast != nil:
+		large = slices.Compact(slices.Sorted(slices.Values(append(large, s.Forecast.Large...))))
+	case !slices.Contains(large, s.Object):
+		if err := m.tryMigrations(ctx, &Plan{}, &s, large, migration.MaxWait); err != nil {
+			return "", err
+		}
+		large = s.Forecast.Large
+	}
+	if len(large) == 0 {
+		return "", nil
+	}
+	wayBack, err := m.Backups.SaveMigrating(ctx, s.Object, large, s.NewMigrations)
+	return fmt.Sprintf("Saved %s first. %s", textutil.Some(large), wayBack), err
 }

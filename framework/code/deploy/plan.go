@@ -36,6 +36,7 @@ type Request struct {
 	Target   uint64 // if not 0, the deployment to roll back instead; it must be the project's last one, and can be a rollback
 	Prune    bool   // take sources out of service that the project deployed earlier but that are not in Files
 	Force    bool   // overwrite conflicts, and see sources.Publication
+	Discard  bool   // see sources.Publication
 
 	Author  string
 	Message string
@@ -62,6 +63,7 @@ type Plan struct {
 	request     Request
 	set         sources.ChangeSet
 	steps       sources.Plan // in the same order as Items
+	earlier     []Deployment // newest first
 	state       state        // the state before the deployment
 	fingerprint string       // the station's sources before the deployment
 
@@ -88,8 +90,8 @@ type Item struct {
 // errs.Unavailable while an earlier deployment is unfinished or the cluster has no leader.
 func (m *Manager) Plan(ctx context.Context, r Request) (*Plan, error) { return m.plan(ctx, r, false) }
 
-// plan implements Plan. If passed is set, the plan identified by r.PlanID recently passed its tests and dry runs, so they are skipped.
-func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, error) {
+// plan implements Plan. If reuse is set, it skips the tests and dry runs that the plan identified by r.PlanID has recently passed.
+func (m *Manager) plan(ctx context.Context, r Request, reuse bool) (*Plan, error) {
 	if err := r.validate(); err != nil {
 		return nil, err
 	}
@@ -104,6 +106,7 @@ func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, erro
 	if r.PlanID != "" && r.PlanID != p.ID {
 		return nil, errPlanChanged
 	}
+	passed := reuse && m.reusePassed(p)
 	if !passed && !r.Rollback {
 		for i := range p.steps {
 			p.Warnings = model.MergeWarnings(p.Warnings, p.steps[i].Warnings())
@@ -122,7 +125,7 @@ func (m *Manager) plan(ctx context.Context, r Request, passed bool) (*Plan, erro
 		return nil, err
 	}
 	if p.Ready() {
-		m.setPassed(p.ID)
+		m.setPassed(p)
 	}
 	return p, nil
 }
@@ -257,7 +260,7 @@ func (m *Manager) snapshot(ctx context.Context, p *Plan) (map[id.Object]sources.
 	if err != nil {
 		return nil, nil, err
 	}
-	p.state, p.fingerprint = h.State, m.Sources.Fingerprint()
+	p.state, p.earlier, p.fingerprint = h.State, h.Deployments, m.Sources.Fingerprint()
 	server := map[id.Object]sources.Served{}
 	for _, s := range m.Sources.All() {
 		server[s.Object] = s

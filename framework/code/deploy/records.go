@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/code/sources/scriptpath"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -40,6 +41,8 @@ type table interface {
 
 // Deployment is the record of a deployment.
 type Deployment struct {
+	Notes []sources.Note `json:"-"` // only in the result of Deploy; see sources.Plan.Saves
+
 	Number    uint64    `json:"number"`
 	Time      time.Time `json:"time"`
 	Author    string    `json:"author"`

@@ -3,6 +3,7 @@ package deploy
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/dbbasic/station/framework/code/sources"
 )
@@ -11,7 +12,7 @@ import (
 // errs.Conflict if one fails.
 func (m *Manager) PreviewRollback(ctx context.Context, to sources.Publication, version uint64) (sources.RolledBack, error) {
 	steps, planned, err := m.Sources.CheckRollback(ctx, to.Object, version, to.Force)
-	p := &Plan{steps: steps}
+	p := &Plan{steps: steps, request: Request{Force: to.Force}}
 	if err == nil {
 		err = m.dryRun(ctx, p)
 	}
@@ -26,6 +27,7 @@ func (m *Manager) Rollback(ctx context.Context, to sources.Publication, version 
 		return sources.RolledBack{}, err
 	}
 	done, err := m.Sources.Rollback(ctx, to, version)
-	done.Notes = planned.Notes
+	more := slices.DeleteFunc(done.Notes, func(n sources.Note) bool { return slices.Contains(planned.Notes, n) })
+	done.Notes = slices.Concat(planned.Notes, more)
 	return done, err
 }

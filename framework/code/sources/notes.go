@@ -5,8 +5,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // Impact describes how an object's next script fits the object's data.
@@ -17,6 +19,16 @@ type Impact struct {
 	OrphanedJobs       map[string]int // the number of waiting jobs for each function that the script lacks
 	OrphanedMessages   map[string]int // the same for the messages that are queued for the object
 	Caveats            []string       // sentences that explain why the other fields may be inaccurate
+	NewMigrations      []string       // migrations that the live script does not list
+	Forecast           *Forecast      // nil until package deploy has tried the migrations
+}
+
+// Forecast describes what the dry runs predict for the objects of one script.
+type Forecast struct {
+	Large    []id.Object   // the objects whose new migrations an undo may not be able to reverse
+	Downtime time.Duration // the longest that one of them will be unavailable
+	Partial  bool          // it may be longer; see migrate.Report
+	Warnings []string
 }
 
 // Migration is a pending migration and the result of its dry run, which package deploy fills in.
@@ -82,7 +94,27 @@ func (p Plan) Notes(tried bool) (notes []Note) {
 		}
 		notes = append(notes, Note{t.warning, fmt.Sprintf(t.format, names, t.detail, textutil.Count(totals[t], t.unit))})
 	}
+	for _, s := range p {
+		if s.Forecast != nil && tried {
+			notes = append(notes, s.Forecast.notes()...)
+		}
+	}
 	return notes
+}
+
+func (f *Forecast) notes() (notes []Note) {
+	for _, warning := range f.Warnings {
+		notes = append(notes, Note{true, warning})
+	}
+	if len(f.Large) == 0 {
+		return notes
+	}
+	estimate := "about"
+	if f.Partial {
+		estimate = "at least"
+	}
+	return append(notes, Note{Message: fmt.Sprintf("An undo may not be able to reverse the migration of %s, so that data is saved first "+
+		"and kept for 7 days. It will be unavailable for %s %s.", textutil.Some(f.Large), estimate, max(f.Downtime.Round(time.Second), time.Second))})
 }
 
 // describe calls add for each effect of the step.

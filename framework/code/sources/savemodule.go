@@ -48,7 +48,7 @@ func (o *Manager) moduleFile(p Publication) (File, error) {
 // if the guard refuses the module or one of those objects.
 func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Published, error) {
 	f.IfMatch = p.IfMatch
-	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, Force: p.Force, ifAbsent: p.IfAbsent}
+	set := ChangeSet{Files: []File{f}, Author: p.Author, Message: p.Message, Force: p.Force, Discard: p.Discard, ifAbsent: p.IfAbsent}
 	if !strings.HasSuffix(f.Path, ".lua") { // a file that no script embeds yet must not be mistaken for an edit of the new version
 		o.workspace.SaveShared(ctx, []string{f.Path})
 	}
@@ -58,6 +58,6 @@ func (o *Manager) saveModule(ctx context.Context, p Publication, f File) (Publis
 	}
 	module := &plan[0]
 	done := Published{Version: module.Version, Hash: module.Hash, Created: module.Action != Keep, Relinked: len(plan) - 1}
-	done.Notes = plan.Notes(false)
+	done.Notes = append(plan.Notes(false), plan.Saves()...)
 	return done, nil
 }

@@ -14,6 +14,7 @@ type Publication struct {
 	IfMatch  string            // hash that the newest version must have; empty for an unconditional save
 	IfAbsent bool              // save only if the object does not exist
 	Force    bool              // go back past a migration, or change `object.instances` in a way that deletes data
+	Discard  bool              // migrate data even if it cannot be saved first
 	Author   string            // up to MaxAuthor bytes of UTF-8; empty if unknown
 	Message  string            // description of the change; up to MaxMessage bytes of UTF-8
 }

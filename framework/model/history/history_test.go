@@ -226,7 +226,7 @@ func TestLargest(t *testing.T) {
 func TestImportNoteExpires(t *testing.T) {
 	o := newObject(t)
 	o.set(time.Second, "k", "1")
-	note := history.ImportNote(hlc.Stamp{Time: hlc.At(o.now.Add(day))})
+	note := history.ImportNote(0, hlc.Stamp{Time: hlc.At(o.now.Add(day))})
 	o.state.Apply(note.Key, memtable.Item{Value: note.Value, Stamp: note.Stamp}, false)
 	o.set(32*day, "k", "2")
 	if since := history.HorizonOf(&o.state).Since; since != note.Stamp.Time {

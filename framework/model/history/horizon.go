@@ -3,6 +3,7 @@ package history
 import (
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -55,15 +56,19 @@ func RemovedAfter(s *memtable.State, t hlc.Time) bool {
 	return slices.ContainsFunc(gapsOf(s), func(g gap) bool { return g.end > t })
 }
 
-// ImportNote returns the entry that an import adds to an object's history. It marks the time since the preceding entry as unknown, because
-// the original object may have changed after it was exported.
-func ImportNote(now hlc.Stamp) storage.StateChange {
-	return storage.StateChange{Key: keyspace.HistoryKey(importPrefix, now.Time), Value: []byte("true"), Stamp: now}
+// ImportNote returns the entry that an import adds to an object's history. It marks the time since the export, or since the preceding entry
+// if that is later, as unknown, because the original object may have changed after it was exported.
+func ImportNote(exported hlc.Time, now hlc.Stamp) storage.StateChange {
+	value := strconv.AppendUint(nil, uint64(exported), 10)
+	return storage.StateChange{Key: keyspace.HistoryKey(importPrefix, now.Time), Value: value, Stamp: now}
 }
 
-// NextImport returns the time of the first entry at or after t if that entry is an ImportNote, and 0 otherwise.
+// NextImport returns the time of the ImportNote that marks t as unknown, or 0 if there is none.
 func NextImport(s *memtable.State, t hlc.Time) hlc.Time {
-	if name := s.NextHistory(t); strings.HasPrefix(name, importPrefix) {
+	name := s.NextHistory(t)
+	note, _ := s.Get(name)
+	exported, _ := strconv.ParseUint(string(note.Value), 10, 64) // the notes of version 0.2.0 have no time
+	if strings.HasPrefix(name, importPrefix) && t > hlc.Time(exported) {
 		return timeOf(name)
 	}
 	return 0

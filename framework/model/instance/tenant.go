@@ -42,10 +42,12 @@ var never = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 type Retirement struct {
 	Life  string    `json:"life"`  // of the deleted tenant
 	Until time.Time `json:"until"` // when the name was released; messages that were sent earlier were meant for the deleted tenant
+	// Successor is the new name of a renamed instance. It receives the messages to the old name until that is released.
+	Successor id.Object `json:"successor,omitzero"`
 }
 
 // Retire returns the Retirement of a tenant that is being deleted.
-func Retire(life string) Retirement { return Retirement{life, never} }
+func Retire(life string) Retirement { return Retirement{Life: life, Until: never} }
 
 // ParseRetirement decodes a Retirement. value is nil if the key does not exist. A damaged value keeps the name retired.
 func ParseRetirement(value []byte) (r Retirement) {

@@ -40,6 +40,15 @@ type Batch struct {
 	Pending []Marker
 	// MoreKeys is set if the batch's last state.list returned a cursor. A migration that finishes then has probably missed keys.
 	MoreKeys bool
+	// Listed describes that last call.
+	Listed Listing
+}
+
+// Listing is a page of keys that a batch has read.
+type Listing struct {
+	Prefix, Last string
+	Reverse      bool
+	Keys         int // includes the batch's earlier pages
 }
 
 // Pending returns the markers of the named migrations that have not finished, in the order of names. It returns the same errors

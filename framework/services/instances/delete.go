@@ -117,7 +117,11 @@ func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (d
 			return nil
 		}
 		lost := !exists && tx.CheckIntact() != nil
-		if p, _ := m.Policy(name.Script()); lost && p != nil { // Maintain has reported a script that does not load
+		p, err := m.Policy(name.Script())
+		if lost && err != nil { // only the script can tell whether this is a tenant
+			return err
+		}
+		if lost && p != nil {
 			r.Settings = p.Settings
 			tx.SetReserved(keyspace.Instance, r.Value())
 		}
@@ -161,7 +165,7 @@ func (m *Manager) releaseUnlessGranted(tx kernel.Tx, name id.Object) (token stri
 	if !isTaken(tx) {
 		return ""
 	}
-	token = m.TokenNaming(name)
+	token = cmp.Or(m.TokensNaming(name)...)
 	if token == "" {
 		tx.SetReserved(keyspace.Retired, instance.Retirement{Until: m.Kernel.Now().UTC()}.Value())
 	}
@@ -176,6 +180,32 @@ func (m *Manager) Erase(ctx context.Context, name id.Object) error {
 	}
 	_, err := m.ProcessMarks(ctx, name)
 	return err
+}
+
+// Retire is like Erase, but retires a tenant's name. If successor is set, the instance has been renamed to it; see instance.Retirement.
+func (m *Manager) Retire(ctx context.Context, name, successor id.Object) error {
+	if err := m.at.retire(ctx, name, successor); err != nil || successor != "" { // the successor must not wait for the cleanup
+		return err
+	}
+	_, err := m.ProcessMarks(ctx, name)
+	return err
+}
+
+func (m *Manager) retire(ctx context.Context, name, successor id.Object) error {
+	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		if r, exists := tx.Instance(); exists && successor != "" {
+			retired := instance.Retire(r.Life)
+			retired.Successor = successor
+			tx.SetReserved(keyspace.Retired, retired.Value())
+		}
+		tx.DiscardMessages(func(id.Object) bool { return true })
+		tx.DeleteInstance()
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return m.awaitReplica(ctx, name)
 }
 
 // erase deletes an instance, and discards its messages to the selected objects.

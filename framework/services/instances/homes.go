@@ -20,6 +20,7 @@ type routes struct {
 	indexValue   rpc.Func[id.Object, none, []byte]
 	upgrade      rpc.Action[id.Object, upgradeRequest]
 	erase        rpc.Action[id.Object, instance.Selector]
+	retire       rpc.Action[id.Object, id.Object]
 	reset        rpc.Action[id.Object, none]
 	purge        rpc.Action[id.Object, none]
 
@@ -52,6 +53,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		indexValue:     rpc.Register(shards, "/instance/value", m.indexValue),
 		upgrade:        rpc.RegisterAction(shards, "/instance/upgrade", m.upgradeHere),
 		erase:          rpc.RegisterAction(peers, "/instance/erase", m.erase),
+		retire:         rpc.RegisterAction(peers, "/instance/retire", m.retire),
 		reset:          rpc.RegisterAction(shards, "/instance/reset", m.resetIfAbsent),
 		purge:          rpc.RegisterAction(shards, "/instance/purge", m.purge),
 		objects:        registerRead(replicas, "/script/objects", m.Store.Objects),
@@ -60,7 +62,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		unmount:        rpc.RegisterAction(peers, "/script/unmount", m.unmount),
 		resetMount:     rpc.RegisterAction(replicas, "/script/reset", m.resetMount),
 		reindex:        rpc.RegisterAction(shards, "/script/reindex", m.reindex),
-		awaitCreations: rpc.RegisterAction(shards, "/script/creations", m.awaitCreations),
+		awaitCreations: rpc.RegisterAction(peers, "/script/creations", m.awaitCreations),
 		recount:        rpc.RegisterAction(shards, "/script/recount", m.recount),
 		failing:        rpc.Register(shards, "/script/failing", m.failingHere),
 		reserve:        rpc.RegisterStream(shards, "/script/reserve", m.holdReservation),

@@ -20,6 +20,19 @@ func (m *Manager) Mounted(ctx context.Context, tenant id.Object, scripts ...id.O
 	return m.storedMounted(ctx, tenant, instance.Exists, scripts...)
 }
 
+// AwaitMounted returns a tenant's mounted instances and their remnants, including those that are being created. If the tenant is frozen,
+// no others can follow.
+func (m *Manager) AwaitMounted(ctx context.Context, tenant id.Object) ([]id.Object, error) {
+	r, err := m.RecordOf(ctx, tenant)
+	for _, script := range r.Mounts {
+		err = cmp.Or(err, m.at.awaitCreations(ctx, script, none{}))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return m.storedMounted(ctx, tenant, instance.IsKept, r.Mounts...)
+}
+
 // storedMounted is like Mounted, but lets includes choose among all stored instances, whether or not they exist.
 func (m *Manager) storedMounted(
 	ctx context.Context, tenant id.Object, includes func(storage.ObjectInfo) bool, scripts ...id.Object,
@@ -73,8 +86,8 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 }
 
 // Renamed assigns a new life and the new ID's tenant to an instance that was restored under that ID. earlier is the retirement that the
-// restore has replaced.
-func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.Retirement) (err error) {
+// restore has replaced. If moved is set, the instance is no copy, so it keeps its life.
+func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.Retirement, moved bool) (err error) {
 	var owner instance.Record
 	tenant, mounted := name.Tenant()
 	if mounted {
@@ -82,12 +95,14 @@ func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.
 			return err
 		}
 	}
-	if earlier.Active() {
+	if earlier.Active() && moved { // it returns to an earlier name, whose messages are its own
+		earlier = instance.Retirement{}
+	} else if earlier.Active() {
 		earlier = instance.Retirement{Until: m.Kernel.Now().UTC()}
 	}
 	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
 		r, exists := tx.Instance()
-		if exists {
+		if exists && !moved {
 			r.Life, r.Tenant = "", owner.Life // the commit chooses the life
 			tx.SetReserved(keyspace.Instance, r.Value())
 		}

@@ -390,7 +390,7 @@ func TestDryRun(t *testing.T) {
 			s := newStation(t)
 			s.serve(strings.Replace(steps, `, "second"`, "", 1))
 			s.awaitRunner()
-			report, err := dryRun(t.Context(), s.Kernel, "shop", &script{text: c.draft}, c.limit)
+			report, err := DryRun(t.Context(), s.Kernel, "shop", &script{text: c.draft}, c.limit)
 			s.check(err)
 			var got []string
 			var failures []error
@@ -414,7 +414,7 @@ func TestDryRun(t *testing.T) {
 
 func TestDryRunOfANewObject(t *testing.T) {
 	s := newStation(t)
-	report, err := DryRun(t.Context(), s.Kernel, "new", &script{text: steps})
+	report, err := DryRun(t.Context(), s.Kernel, "new", &script{text: steps}, time.Minute)
 	s.check(err)
 	if len(report.Migrations) != 2 || report.Migrations[0].Batches != 2 || report.Migrations[1].State != Done {
 		t.Errorf("the report is %+v", report)

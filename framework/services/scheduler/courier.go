@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -31,6 +32,7 @@ type Courier struct {
 	// Instances is used only if the receiver is an instance.
 	Instances interface {
 		ApplyDeletion(ctx context.Context, name id.Object, value []byte) error
+		RecordOf(ctx context.Context, name id.Object) (instance.Record, error)
 		Retirement(ctx context.Context, name id.Object) (instance.Retirement, error)
 	}
 	// AwaitBackups, if not nil, waits until the running backups allow one object's state to affect another. It fails only if ctx ends.
@@ -56,6 +58,7 @@ type batch struct {
 	Sender   id.Object          `json:"sender"`
 	Receiver id.Object          `json:"receiver"`
 	Messages []messages.Message `json:"messages"`
+	Life     string             `json:"life,omitempty"` // if the batch is forwarded, the life of the renamed instance
 }
 
 // outcome is the result of delivering a batch.
@@ -66,6 +69,9 @@ type outcome struct {
 	Postponed bool `json:"postponed,omitempty"` // the receiver awaits a repair, so the failure does not use up an attempt
 	Refused   bool `json:"refused,omitempty"`   // the message failed at the receiver, and not on the way there
 	Discarded bool `json:"discarded,omitempty"` // the messages that Applied counts did not run, because their receiver is deleted
+
+	Forward id.Object `json:"forward,omitempty"` // the receiver's new name; nothing was applied
+	Life    string    `json:"life,omitempty"`    // for the forwarded batch
 
 	permanent bool // retrying cannot help
 }
@@ -111,10 +117,8 @@ func (c *Courier) deliver(ctx context.Context, b *batch) outcome {
 func (c *Courier) apply(ctx context.Context, b *batch) (result outcome) {
 	ctx, cancel := context.WithCancel(ctx) // as Invoke requires
 	defer cancel()
-	if n, err := c.countObsolete(ctx, b); err != nil {
-		return failure(err)
-	} else if n > 0 {
-		return outcome{Applied: n, Discarded: true}
+	if result = c.checkRetirement(ctx, b); result != (outcome{}) {
+		return result
 	}
 	for i, err := range c.run(ctx, b) {
 		if err != nil {
@@ -134,16 +138,35 @@ func (c *Courier) apply(ctx context.Context, b *batch) (result outcome) {
 	return result
 }
 
-// countObsolete returns how many messages at the start of a batch are meant for a deleted tenant or one of its mounted instances.
-func (c *Courier) countObsolete(ctx context.Context, b *batch) (n int, err error) {
+// checkRetirement returns the outcome of a batch whose first messages are meant for a deleted or renamed tenant, or for one of its mounted
+// instances. For any other batch, it returns the zero value.
+func (c *Courier) checkRetirement(ctx context.Context, b *batch) outcome {
 	if !b.Receiver.IsInstance() || b.Receiver == b.Sender { // a tenant's messages to itself follow it to a new name
-		return 0, nil
+		return outcome{}
 	}
 	retired, err := c.Instances.Retirement(ctx, b.Receiver)
+	tenant, _ := b.Receiver.Tenant()
+	owner := cmp.Or(tenant, b.Receiver)
+	switch {
+	case err != nil:
+		return failure(err)
+	case b.Life != "" && b.Life != retired.Life: // the new name may have gone to another tenant since
+		r, err := c.Instances.RecordOf(ctx, owner)
+		if err == nil && r.Life == b.Life {
+			return outcome{}
+		}
+		gone := errs.New(errs.NotFound, "", "The receiver was renamed to %q, but does not have that name now.", owner)
+		err = cmp.Or(err, c.Kernel.CheckNotFrozen(owner), error(gone))
+		return outcome{Error: errs.From(err).Text(), Postponed: awaitsRepair(err)}
+	case retired.Successor != "": // the messages keep their queue, so the receipts that moved with the receiver still match
+		to := instance.Selector(owner).Rename(b.Receiver, instance.Selector(retired.Successor))
+		return outcome{Forward: to, Life: retired.Life, Error: fmt.Sprintf("The receiver was renamed to %q.", to)}
+	}
+	n := 0
 	for n < len(b.Messages) && b.Messages[n].Sent.Before(retired.Until) {
 		n++
 	}
-	return n, err
+	return outcome{Applied: n, Discarded: n > 0}
 }
 
 // run runs a batch's messages in order, each in its own transaction, until one fails or batchTime has passed. A message starts as soon as
@@ -156,6 +179,7 @@ func (c *Courier) run(ctx context.Context, b *batch) []error {
 	var previous *model.Message
 	for began := time.Now(); started < len(b.Messages); {
 		call, result := model.MessageCall(b.Sender, &b.Messages[started]), &results[started]
+		call.Object = b.Receiver
 		call.Message.After, previous = previous, call.Message
 		if call.Message.Run == instance.DeleteMessage { // a deletion neither checks nor leaves a receipt
 			previous = nil

@@ -24,6 +24,7 @@ const (
 	maxBatch      = 100     // messages per batch
 	maxBatchBytes = 1 << 20 // a batch ends with the message that reaches this size
 	maxDiscarded  = 10_000  // messages that one commit discards
+	maxForwards   = 100     // renames that a message follows
 	// retriesBeforeDeletion is how often a message is retried before a deletion behind it discards it.
 	retriesBeforeDeletion = 2
 	// deliveryTime is how long a running delivery job is postponed, and therefore how late it resumes after a crash. A delivery can
@@ -40,6 +41,10 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 	var result outcome
 	if release, ok := s.deliveries.acquire(ctx, deliveryGroups(b.Receiver)); ok {
 		result = s.runBatch(ctx, j, b)
+		for hops := 0; result.Forward != "" && hops < maxForwards; hops++ {
+			b.Receiver, b.Life = result.Forward, result.Life
+			result = s.runBatch(ctx, j, b)
+		}
 		release()
 	}
 	// A backup that lacks the effect of the messages must find them in the outbox.

@@ -193,3 +193,7 @@ func TestLateJobs(t *testing.T) {
 		n.run.expectDelays(20*time.Second, "")
 	})
 }
+
+func (onDeletion) RecordOf(context.Context, id.Object) (instance.Record, error) {
+	return instance.Record{}, nil
+}

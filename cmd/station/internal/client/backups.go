@@ -17,12 +17,14 @@ import (
 const backupsPath = "/api/backups"
 
 func listBackups(c *call) error {
-	if c.text("output") != cli.Table {
-		return c.list(backupsPath, "backups", "time=timestamp size state foreign id=backup_id inconsistent replaced")
-	}
 	var list apitypes.BackupList
-	if err := c.getJSON(backupsPath, &list); err != nil {
+	all, err := c.decodePages(backupsPath, "backups", &list)
+	if err != nil {
 		return err
+	}
+	c.warnOfUnreadable(&list)
+	if c.text("output") != cli.Table {
+		return c.printList(all, "time=timestamp size state foreign id=backup_id inconsistent replaced station=station_id")
 	}
 	rows := cli.NewRows(c.Command, "time", "size", "state", "id")
 	for _, b := range list.Backups {
@@ -32,12 +34,20 @@ func listBackups(c *call) error {
 		if b.Foreign {
 			b.State += ", foreign"
 		}
-		if b.Replaced {
+		if b.Migration {
+			b.State += ", saved before a migration"
+		} else if b.Replaced {
 			b.State += ", saved before a restore"
 		}
 		rows.Add(backupTime(&b), cli.Size(b.Size), b.State, b.BackupID)
 	}
 	return rows.Flush()
+}
+
+func (c *call) warnOfUnreadable(list *apitypes.BackupList) {
+	for _, problem := range list.Unreadable {
+		c.warn(problem)
+	}
 }
 
 func backupTime(b *apitypes.Backup) string { return time.Time(b.Timestamp).UTC().Format(time.RFC3339) }
@@ -121,6 +131,7 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	if err := c.getJSON(path, &list); err != nil {
 		return nil, err
 	}
+	c.warnOfUnreadable(&list)
 	const hint = `run "station backup ls" to list the backups, and select one with --backup ID`
 	if byID {
 		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })
@@ -132,9 +143,15 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	switch {
 	case list.Latest != nil:
 		list.Backups = slices.DeleteFunc(list.Backups, func(b apitypes.Backup) bool { return b.Replaced })
-		if newest := &list.Backups[0]; newest.State == string(schedule.Incomplete) || newest.State == string(schedule.Degraded) {
-			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --backup %s",
-				backupTime(newest), newest.State, newest.BackupID))
+		skipped := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool {
+			return b.State != string(schedule.Good) && !time.Time(b.Timestamp).Before(time.Time(list.Latest.Timestamp))
+		})
+		if skipped >= 0 {
+			b := &list.Backups[skipped]
+			c.warn(fmt.Sprintf("the newer backup of %s is %s; to restore it instead, pass --backup %s", backupTime(b), b.State, b.BackupID))
+		}
+		if last := &list.Backups[len(list.Backups)-1]; time.Time(last.Timestamp).After(time.Time(list.Backups[0].Timestamp)) {
+			c.warn(fmt.Sprintf("the backup %s is dated in the future, so it was skipped", last.BackupID))
 		}
 		newestGood := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.State == string(schedule.Good) })
 		if list.Backups[newestGood].BackupID != list.Latest.BackupID {

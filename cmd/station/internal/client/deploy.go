@@ -36,7 +36,7 @@ func DeployCommands(find FindProject) []*cobra.Command {
 		}
 	}
 	return build(nil, deployFlags(), []command{
-		{"deploy", "scripts dry-run yes prune force message", inProject(deploy)},
+		{"deploy", "scripts dry-run yes prune force discard message", inProject(deploy)},
 		{"pull", "scripts yes", inProject(func(c *call, s *release.Runner) error { return s.Pull(c.Context()) })},
 		{"deployments", "output limit", printDeployments},
 	})
@@ -54,6 +54,7 @@ func deployFlags() *pflag.FlagSet {
 	f.BoolP("yes", "y", false, "answer yes instead of asking")
 	f.Bool("prune", false, "remove scripts and static files that were deployed earlier and are no longer in the project")
 	f.Bool("force", false, "overwrite changes made on the station, take over another project's files, or go back past a migration")
+	f.Bool("discard", false, discardUsage)
 	f.StringP("message", "m", "", "description of the deployment (default: the subject of the Git commit)")
 	f.Uint16P("limit", "n", 10, "maximum number of recent deployments to show (0 for all)")
 	return f
@@ -95,7 +96,8 @@ func (a releaseAPI) PostTar(path string, archive io.Reader, result any) error {
 }
 
 func deploy(c *call, s *release.Runner) error {
-	o := release.Options{DryRun: c.is("dry-run"), Prune: c.is("prune"), Force: c.is("force"), Message: c.text("message")}
+	o := release.Options{DryRun: c.is("dry-run"), Prune: c.is("prune"), Force: c.is("force"), Discard: c.is("discard")}
+	o.Message = c.text("message")
 	return s.Deploy(c.Context(), o)
 }
 

@@ -80,7 +80,12 @@ func resumeJobs(c *call) error {
 			fmt.Fprintln(c.OutOrStdout(), cli.Visible(string(o.ObjectID)+": Skipped. "+o.Error, ""))
 			continue
 		}
-		err = errors.Join(err, manageJobOf(c, string(o.ObjectID)))
+		failed := manageJobOf(c, string(o.ObjectID))
+		if cli.ExitCode(failed) == cli.NotFound {
+			fmt.Fprintln(c.OutOrStdout(), cli.Visible(string(o.ObjectID), "")+": Skipped. It is not in service.")
+			continue
+		}
+		err = errors.Join(err, failed)
 	}
 	return err
 }

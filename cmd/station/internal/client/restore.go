@@ -27,18 +27,62 @@ const (
 	maxRestoreEvent = 256 << 20 // in bytes; the first and the last event list every object
 )
 
-// buildRestore returns "station restore".
-func buildRestore(own Locate) *cobra.Command {
+// buildRestore returns "station restore" and "station rename".
+func buildRestore(own Locate) []*cobra.Command {
 	f := flags()
 	f.String("from", "", "restore from this backup `FILE` (- for standard input)")
 	f.String("backup", "", "restore from a backup that the station keeps: latest, an ID from \"station backup ls\", "+
 		"or the newest one from this `time` or earlier, such as '2026-01-31 14:00' or 2d")
 	f.String("as", "", "restore the selection as a copy with this `ID` or wildcard, leaving the original unchanged")
 	f.Bool("dry-run", false, "show the preview and change nothing")
-	f.Bool("discard", false, "restore even if the data that it replaces cannot be saved first")
-	cmd := build(own, f, []command{{"restore", "from backup as dry-run yes discard force", restoreBackup}})[0]
-	cmd.Flag("force").Usage = "accept lost state, replace another tenant, or restore a script that does not fit the instances that stay"
-	return cmd
+	f.Lookup("discard").Usage = "restore even if the data that it replaces cannot be saved first"
+	f.Lookup("force").Usage = "accept lost state, replace another tenant, or restore a script that does not fit the instances that stay"
+	return build(own, f, []command{
+		{"restore", "from backup as dry-run yes discard force", restoreBackup},
+		{"rename", "dry-run yes", rename},
+	})
+}
+
+func rename(c *call) error {
+	object, err := objectPath(c.arg(0))
+	if err != nil {
+		return err
+	}
+	path, out := query(object+"/rename", "to", c.arg(1)), c.OutOrStdout()
+	preview := func(plan *apitypes.RestoreResult) {
+		moved := slices.DeleteFunc(slices.Clone(plan.Objects), func(o apitypes.RestoredObject) bool { return o.Deleted })
+		if len(moved) == 0 {
+			fmt.Fprintf(out, "On %s, an interrupted rename has already moved the data. Its jobs will be resumed.\n", c.at)
+			return
+		}
+		fmt.Fprintf(out, "On %s, %s will become %s, with %s.\n", c.at, c.arg(0), c.arg(1),
+			cli.Counted(len(moved)-1, "mounted instance", "mounted instances"))
+		fmt.Fprintln(out, "Writes are refused meanwhile. The old name is retired, and messages to it are forwarded.")
+		c.printRestoreNotes(plan)
+	}
+	if c.is("dry-run") || !c.is("yes") {
+		plan, err := c.sendRestore(query(path, "dry_run", "true"), nil)
+		if err != nil {
+			return err
+		}
+		preview(plan)
+		if c.is("dry-run") {
+			fmt.Fprintln(out, "Nothing was changed.")
+			return nil
+		}
+		if err := c.confirm("Rename it?"); err != nil {
+			return err
+		}
+		preview = func(*apitypes.RestoreResult) {}
+	}
+	result, err := c.sendRestore(path, preview)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(out, "Renamed %s to %s.\n", c.arg(0), c.arg(1))
+	c.printRestoreNotes(result)
+	c.runner().PrintReverse(result.Reverse)
+	return nil
 }
 
 func restoreBackup(c *call) error {
@@ -180,7 +224,7 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 	}
 	return nil, cli.Exit(cli.Unreachable, errors.New("the connection ended before the restore finished; "+
 		`if the station is still running, it continues the restore and records the outcome in "station audit"; `+
-		"otherwise start the station and run the restore again"))
+		"otherwise start the station and run the command again"))
 }
 
 // printPreview prints what a restore will do.

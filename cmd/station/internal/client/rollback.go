@@ -17,7 +17,7 @@ import (
 // RollbackCommand returns the rollback command. Without arguments, it selects its station as deploy does.
 func RollbackCommand(own Locate, find FindProject) *cobra.Command {
 	o := release.Options{Rollback: true}
-	cmd := cli.Command("rollback", flags(), "yes message url remote config", func(cmd *cobra.Command, args []string) error {
+	cmd := cli.Command("rollback", flags(), "yes discard message url remote config", func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return rollBackScript(cmd, args, own)
 		}
@@ -30,7 +30,7 @@ func RollbackCommand(own Locate, find FindProject) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		o.Message = c.text("message")
+		o.Message, o.Discard = c.text("message"), c.is("discard")
 		return s.Deploy(c.Context(), o)
 	})
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the preview and change nothing")
@@ -71,7 +71,7 @@ func rollBackScript(cmd *cobra.Command, args []string, own Locate) error {
 			return err
 		}
 	}
-	sent.DryRun = false
+	sent.DryRun, sent.Discard = false, c.is("discard")
 	return c.sendRollback(object, sent)
 }
 

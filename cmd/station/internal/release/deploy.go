@@ -19,6 +19,7 @@ type Options struct {
 	DryRun   bool
 	Prune    bool
 	Force    bool
+	Discard  bool
 	Rollback bool
 	Target   uint64 // see apitypes.DeployRequest.DeploymentID
 	Message  string
@@ -74,7 +75,7 @@ func (s *Runner) Deploy(ctx context.Context, o Options) error {
 
 // newRequest returns the request for a deployment, and the project's contents. A rollback does not read the project.
 func (s *Runner) newRequest(ctx context.Context, o Options) (*apitypes.DeployRequest, *contents, error) {
-	request := &apitypes.DeployRequest{Project: s.Project.Name, Prune: o.Prune, Force: o.Force, Message: o.Message}
+	request := &apitypes.DeployRequest{Project: s.Project.Name, Prune: o.Prune, Force: o.Force, Discard: o.Discard, Message: o.Message}
 	if o.Rollback {
 		request.Rollback, request.DeploymentID = true, o.Target
 		return request, &contents{}, nil
@@ -168,6 +169,7 @@ func (s *Runner) switchScripts(request *apitypes.DeployRequest, p *plan) error {
 	default:
 		s.printf("Deployment %d is live.", d.DeploymentID)
 	}
+	s.PrintNotes(done.Notes)
 	var hosts []string
 	for _, c := range p.Changes {
 		if c.Action != apitypes.DeployUnchanged && !c.Module && len(c.Hosts) > 0 {

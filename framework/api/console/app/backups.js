@@ -9,7 +9,8 @@ const tones = { good: 'ok', degraded: 'warn', incomplete: 'warn', damaged: 'err'
 const tasks = { backup: 'Backing up…', verify: 'Verifying the backups…', restore: 'Restoring…' };
 const flags = {
   foreign: 'made by another station, or before this station lost its data',
-  replaced: 'the data that a restore replaced, kept for seven days',
+  replaced: 'the data that a restore or a migration replaced, kept for seven days',
+  migration: 'saved before a migration that is too large to undo',
   inconsistent: 'messages can be lost or repeated',
 };
 
@@ -38,6 +39,7 @@ export function Backups() {
     ${error && html`<${Failure} error=${error} reload=${reload} />`}
     ${status && html`<${Schedule} status=${status} />`}
     ${listError && html`<${Failure} error=${listError} reload=${reloadList} />`}
+    ${list?.unreadable?.map(message => html`<p class="warn">${message}</p>`)}
     ${list ? html`<${List} backups=${list.backups} select=${select} />` : !listError && html`<${Loading} />`}
     ${selected && html`<${Restore} backup=${selected} onChange=${reloadList} onClose=${() => select(null)} />`}
   </div>`;

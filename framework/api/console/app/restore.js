@@ -100,7 +100,7 @@ function Report({ report: { objects, modules, missing, warnings = [] }, isDone }
   const describe = o =>
     html`<p><b>${verbs[o.deleted ? 0 : o.replaced ? 1 : 2]} ${o.object_id}.</b></p>
       ${o.removed && html`<p>It has no script, as in the backup.</p>`}
-      ${o.renumbered_by && html`<p>Its version numbers were raised by ${o.renumbered_by}.</p>`}
+      ${o.renumbered_by && html`<p>The numbers of the versions that the station lacked were raised by ${o.renumbered_by}.</p>`}
       ${o.withheld_hosts?.map(host => html`<p class="warn">It does not serve ${host}, because it is a copy or the name is in use.</p>`)}
       ${o.notes?.map(note => html`<p class=${note.warning ? 'warn' : ''}>${note.message}</p>`)}
       ${o.paused_jobs && html`<a href=${pageOf.object(o.object_id, 'jobs')}>Resume ${count(o.paused_jobs, 'paused job')}…</a>`}`;

@@ -1,0 +1,254 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/reserved"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Table stores records for all stations. A standalone station uses a reserved.Table, and a cluster uses its registry.
+type Table interface {
+	reserved.Updater
+	Records() map[string]json.RawMessage
+}
+
+// Scope is the set of IDs that a backup or a restore accounts for. An instance in a backup's scope that the backup lacks did not exist.
+type Scope struct {
+	Selectors []instance.Selector `json:"selectors"`
+	Sparse    bool                `json:"sparse,omitzero"` // it accounts for only some of the instances that its wildcards select
+}
+
+// has reports whether s includes an ID or a whole wildcard.
+func (s Scope) has(only instance.Selector) bool {
+	return slices.ContainsFunc(s.Selectors, func(own instance.Selector) bool { return own.Has(id.Object(only)) })
+}
+
+func (s Scope) covers(other Scope) bool {
+	lacks := func(only instance.Selector) bool { return !s.has(only) }
+	return (other.Sparse || !s.Sparse) && !slices.ContainsFunc(other.Selectors, lacks)
+}
+
+func scopeOf(selectors ...instance.Selector) Scope { return Scope{Selectors: selectors} }
+
+// scope returns the backup's scope. That of a whole backup consists of its scripts with their instances.
+func (m *Manifest) scope() Scope {
+	s := Scope{Sparse: m.Replaced} // version 0.2.0 saved only the instances that it replaced
+	switch {
+	case m.Scope.Selectors != nil:
+		return m.Scope
+	case m.Only != "":
+		s.Selectors = []instance.Selector{m.Only}
+		return s
+	}
+	for _, item := range m.Objects {
+		if !item.ID.IsInstance() {
+			s.Selectors = append(s.Selectors, instance.Selector(item.ID), instance.All(item.ID))
+		}
+	}
+	return s
+}
+
+// Task is the record of a restore that has begun to change objects, and has not finished.
+type Task struct {
+	Command string     `json:"command"`         // finishes the restore
+	Backup  time.Time  `json:"backup,omitzero"` // the time of its backup; zero for a rename
+	Scope   Scope      `json:"scope"`
+	Source  string     `json:"source,omitzero"` // see RestoreOptions
+	Saved   string     `json:"saved,omitzero"`  // see Restored
+	Station id.Station `json:"station"`
+	Started time.Time  `json:"started"`
+
+	Paused []id.Object `json:"paused,omitzero"` // for a rename, the new IDs of the objects whose jobs were paused before
+}
+
+// UnfinishedRestore is the Failure.Name of an entry in Manifest.Unfinished.
+const UnfinishedRestore = "the rest of a restore"
+
+const (
+	taskPrefix     = "restore."
+	unknownCommand = "station restore" // for a record that is damaged, or from version 0.2.0; any restore ends it
+)
+
+// key is the same for all runs of one restore.
+func (t *Task) key() string {
+	return taskPrefix + storage.Hash(fmt.Append(nil, t.Command, t.Backup.UnixMicro()))[:16]
+}
+
+func (t *Task) problem() string {
+	what := "A restore or rename"
+	if !t.Backup.IsZero() {
+		what = "The restore of the backup of " + t.Backup.Format(time.RFC3339)
+	}
+	return what + " did not finish, so some objects may be restored and others not."
+}
+
+func (t *Task) advice() string {
+	return fmt.Sprintf(`Run "%s" again to finish it.%s`, t.Command, wayBack(t.Saved))
+}
+
+// affects reports whether the task may have changed a selection, which has the given objects.
+func (t *Task) affects(only instance.Selector, items []Item) bool {
+	return only == "" || slices.ContainsFunc(t.Scope.Selectors, scopeOf(only).has) ||
+		slices.ContainsFunc(items, func(item Item) bool { return t.Scope.has(instance.Selector(item.ID)) })
+}
+
+func decodeTasks(records map[string]json.RawMessage) map[string]Task {
+	all := map[string]Task{}
+	for key, record := range records {
+		if t := (Task{Command: unknownCommand}); strings.HasPrefix(key, taskPrefix) {
+			_ = json.Unmarshal(record, &t) // a damaged record still counts
+			all[key] = t
+		}
+	}
+	return all
+}
+
+// tasks returns the unfinished restores, oldest first. It does no I/O.
+func (m *Manager) tasks() []Task {
+	return slices.SortedFunc(maps.Values(decodeTasks(m.Tasks.Records())), func(a, b Task) int { return a.Started.Compare(b.Started) })
+}
+
+// Needs reports whether a backup is the source or the reversal of an unfinished restore. It does no I/O.
+func (m *Manager) Needs(backup string) bool {
+	return slices.ContainsFunc(m.tasks(), func(t Task) bool { return t.Source == backup || t.Saved == backup })
+}
+
+// updateTasks atomically deletes the records for which ends, if not nil, returns true, and stores the given ones.
+func (m *Manager) updateTasks(ctx context.Context, ends func(*Task) bool, add ...Task) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanupTime)
+	defer cancel()
+	return m.Tasks.Update(ctx, func(records map[string]json.RawMessage) (changed map[string]json.RawMessage, err error) {
+		changed = map[string]json.RawMessage{}
+		for key, t := range decodeTasks(records) {
+			if ends != nil && ends(&t) {
+				changed[key] = nil
+			}
+		}
+		for _, t := range add {
+			if changed[t.key()], err = json.Marshal(t); err != nil {
+				return nil, err
+			}
+		}
+		return changed, nil
+	})
+}
+
+// convertStarted turns the record that version 0.2.0 kept in Staging into a Task.
+func (m *Manager) convertStarted(ctx context.Context) error {
+	record := m.Staging.Record(startedKey)
+	if record == nil {
+		return nil
+	}
+	t := Task{Command: unknownCommand, Station: m.Station, Started: time.Now()}
+	_ = json.Unmarshal(record, &t.Saved) // a damaged record still counts
+	if err := m.updateTasks(ctx, nil, t); err != nil {
+		return err
+	}
+	return m.setRecord(ctx, startedKey, nil)
+}
+
+// newTask returns the record of a restore whose backup has been read, and whose options are still those of the request.
+func (r *restore) newTask() Task {
+	t := Task{Command: "station restore", Backup: r.backup.Time, Scope: r.backup.scope(), Source: r.Source}
+	if r.Only != "" {
+		t.Command += " " + quoted(r.Only)
+		if !scopeOf(r.Only).covers(t.Scope) || t.Scope.Selectors == nil {
+			_, many := r.Only.Stem()
+			t.Scope = Scope{[]instance.Selector{r.Only}, many && !t.Scope.covers(scopeOf(r.Only))}
+		}
+	}
+	if r.As != "" {
+		_, many := r.As.Stem()
+		t.Command, t.Scope = t.Command+" --as "+quoted(r.As), Scope{[]instance.Selector{r.As}, many}
+	}
+	if r.Source != "" {
+		t.Command += " --backup " + r.Source
+	} else {
+		t.Command += " --from FILE"
+	}
+	return t
+}
+
+// quoted returns a selector as it is written in a shell.
+func quoted(only instance.Selector) string {
+	if _, many := only.Stem(); many {
+		return "'" + string(only) + "'"
+	}
+	return string(only)
+}
+
+// earlierRun returns the record of an interrupted run of this restore, and reports whether there is one.
+func (r *restore) earlierRun() (Task, bool) {
+	t, found := decodeTasks(r.Tasks.Records())[r.task.key()]
+	return t, found
+}
+
+// beginTask records the restore. A rerun has saved a mix of old and restored data, so the record keeps the first run's reversal.
+func (r *restore) beginTask(ctx context.Context) error {
+	r.task.Station, r.task.Started, r.task.Saved = r.Station, time.Now(), r.done.Saved
+	if first, found := r.earlierRun(); found && !r.Rename {
+		r.task.Started, r.task.Saved = first.Started, first.Saved
+		r.done.Warnings = append(r.done.Warnings, "An earlier restore had not finished."+wayBack(first.Saved))
+	}
+	return r.updateTasks(ctx, nil, r.task)
+}
+
+func (r *restore) reverses(t *Task) bool { return r.Source != "" && r.Source == t.Saved }
+
+// endTask deletes the records of this restore and of those that it covers. If the backup was made during an unfinished restore, that
+// restore is unfinished again.
+func (r *restore) endTask(ctx context.Context) error {
+	inherited := slices.DeleteFunc(slices.Clone(r.backup.Unfinished), func(t Task) bool { return r.As != "" || !t.affects(r.Only, r.items) })
+	return r.updateTasks(ctx, func(t *Task) bool {
+		unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool {
+			return !f.Lost && t.affects(instance.Selector(f.Name), []Item{{ID: id.Object(f.Name)}})
+		})
+		return t.key() == r.task.key() || !r.Rename && r.task.Scope.covers(t.Scope) && (!unread || r.reverses(t))
+	}, inherited...)
+}
+
+// acceptUnfinished deletes the records of the unfinished restores within a selection, and returns a sentence for each.
+func (m *Manager) acceptUnfinished(ctx context.Context, only instance.Selector) (accepted []string, err error) {
+	selects := func(t *Task) bool { return only == "" || t.Scope.Selectors != nil && scopeOf(only).covers(t.Scope) }
+	for _, t := range m.tasks() {
+		if selects(&t) {
+			accepted = append(accepted, t.problem())
+		}
+	}
+	if accepted == nil || m.Sources.Kernel.Restoring() { // a running restore is no loss
+		return nil, nil
+	}
+	return accepted, m.updateTasks(ctx, selects)
+}
+
+// listUnfinished makes the backup incomplete if an unfinished restore affects it.
+func (c *creation) listUnfinished() {
+	for _, t := range c.tasks() {
+		if m := &c.manifest; t.affects(m.Only, m.Objects) {
+			m.Unfinished, m.Failed = append(m.Unfinished, t), append(m.Failed, Failure{Name: UnfinishedRestore, Error: t.problem()})
+		}
+	}
+}
+
+// taskReasons reports the unfinished restores. Only the station that began one knows whether it is still running.
+func (m *Manager) taskReasons() (all []health.Reason) {
+	for _, t := range m.tasks() {
+		if !slices.Contains(m.Cluster.ActivePeers(), t.Station) {
+			advice := t.advice() + ` To keep the data as it is, run "station accept-loss --all". Until then, backups are incomplete.`
+			all = append(all, health.Reason{
+				Kind: health.ReasonRestore, Grade: health.Warning, Since: t.Started, Problem: t.problem(), Advice: advice,
+			})
+		}
+	}
+	return all
+}
