@@ -105,7 +105,7 @@ var slowScripts = strings.Fields(`
 	mail memory messages messages_pruned messages_restored modules modules_save mount_guard moved night options queries remote remote_logout
 	replay_once requests restore_reverse restore_reverse_created restored rollback rollback_restored rollback_static saves stored
 	stored_code swap tests tokens twins undo undo_conflicts undo_migrations upkeep user_registry versions watch
-	golden_tenants instances_deletion loss_many tenants_names tenants_restore
+	golden_tenants instances_deletion loss_many migration_growth restore_unit tenants_names tenants_restore
 `)
 
 func scriptFile(name string) string { return filepath.Join("testdata/script", name+".txtar") }

@@ -9,7 +9,7 @@ import (
 func TestExchangeHoldsNoComponents(t *testing.T) {
 	isComponent := map[reflect.Type]bool{}
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[components]()) {
-		isComponent[f.Type] = f.Type.Kind() != reflect.String
+		isComponent[f.Type] = f.Type.Kind() != reflect.String && f.Type.Kind() != reflect.Int
 	}
 	root := reflect.TypeFor[exchange]()
 	seen := map[reflect.Type]bool{}

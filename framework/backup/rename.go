@@ -23,7 +23,8 @@ import (
 // prepareRename is prepare for a rename. It selects no items if an interrupted run has already moved the instance.
 func (r *restore) prepareRename(ctx context.Context) error {
 	from, to := id.Object(r.Only), id.Object(r.As)
-	r.task, r.Replace = Task{Command: fmt.Sprintf("station rename %s %s", from, to), Scope: scopeOf(r.Only, r.As)}, true
+	r.task = Task{Command: fmt.Sprintf("station rename %s %s", from, to), Scope: scopeOf(r.Only, r.As), From: from, To: to}
+	r.Replace = true
 	if moved, err := r.checkRename(ctx, from, to); moved || err != nil { // before the freeze, which would disturb the owner of a taken name
 		r.task, _ = r.earlierRun()
 		return err
@@ -70,12 +71,14 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 	}
 	old, oldErr := r.ownerOf(ctx, from)
 	next, nextErr := r.ownerOf(ctx, to)
-	_, rerun := r.earlierRun()
+	first, rerun := r.earlierRun()
 	switch {
 	case oldErr != nil || nextErr != nil:
 		return false, cmp.Or(oldErr, nextErr)
 	case rerun && !old.exists && next.exists && next.life == old.life:
 		return true, nil
+	case rerun && !old.exists: // for example, the station that has the staged export is down
+		return false, errs.New(errs.NotFound, "", "The rename cannot be finished, because %q is gone.%s", from, wayBack(first.Saved))
 	case !old.exists:
 		return false, kernel.NotInService(from)
 	case next.exists:
@@ -160,6 +163,25 @@ func (r *restore) retireOriginal(ctx context.Context) error {
 		}
 	}
 	return r.Sources.Instances.Retire(ctx, id.Object(r.Only), id.Object(r.As))
+}
+
+// abandonRename deletes the mounted instances that an interrupted rename has copied, unless it has deleted the originals.
+func (m *Manager) abandonRename(ctx context.Context, t *Task) error {
+	if t.From == "" {
+		return nil
+	}
+	retired, err := m.Sources.Instances.Retirement(ctx, t.From)
+	if err != nil || retired.Successor == t.To {
+		return err
+	}
+	if taken, err := m.Sources.Inventory.Exists(ctx, t.To); taken || err != nil {
+		return err
+	}
+	copied, err := m.Sources.Instances.AwaitMounted(ctx, t.To)
+	for _, name := range copied {
+		err = cmp.Or(err, m.Sources.Instances.Erase(ctx, name))
+	}
+	return err
 }
 
 // resumeRenamed resumes the jobs that the import has paused.

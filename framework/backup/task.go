@@ -68,6 +68,8 @@ type Task struct {
 	Station id.Station `json:"station"`
 	Started time.Time  `json:"started"`
 
+	From   id.Object   `json:"from,omitzero"`   // for a rename, the old name
+	To     id.Object   `json:"to,omitzero"`     // and the new one
 	Paused []id.Object `json:"paused,omitzero"` // for a rename, the new IDs of the objects whose jobs were paused before
 }
 
@@ -85,7 +87,10 @@ func (t *Task) key() string {
 }
 
 func (t *Task) problem() string {
-	what := "A restore or rename"
+	if t.From != "" {
+		return fmt.Sprintf("The rename of %s to %s did not finish.", t.From, t.To)
+	}
+	what := "A restore"
 	if !t.Backup.IsZero() {
 		what = "The restore of the backup of " + t.Backup.Format(time.RFC3339)
 	}
@@ -93,7 +98,11 @@ func (t *Task) problem() string {
 }
 
 func (t *Task) advice() string {
-	return fmt.Sprintf(`Run "%s" again to finish it.%s`, t.Command, wayBack(t.Saved))
+	advice := fmt.Sprintf(`Run "%s" again to finish it.`, t.Command)
+	if t.From != "" { // the instance is whole under one of its names, and the saved backup would discard its later writes
+		return advice
+	}
+	return advice + wayBack(t.Saved)
 }
 
 // affects reports whether the task may have changed a selection, which has the given objects.
@@ -221,11 +230,15 @@ func (r *restore) endTask(ctx context.Context) error {
 func (m *Manager) acceptUnfinished(ctx context.Context, only instance.Selector) (accepted []string, err error) {
 	selects := func(t *Task) bool { return only == "" || t.Scope.Selectors != nil && scopeOf(only).covers(t.Scope) }
 	for _, t := range m.tasks() {
-		if selects(&t) {
-			accepted = append(accepted, t.problem())
+		if !selects(&t) || m.Sources.Kernel.Restoring() { // a running restore is no loss
+			continue
 		}
+		if err := m.abandonRename(ctx, &t); err != nil {
+			return nil, err
+		}
+		accepted = append(accepted, t.problem())
 	}
-	if accepted == nil || m.Sources.Kernel.Restoring() { // a running restore is no loss
+	if accepted == nil {
 		return nil, nil
 	}
 	return accepted, m.updateTasks(ctx, selects)

@@ -47,6 +47,7 @@ type Restoration struct {
 	First, Kept uint64    // the versions from First up to Kept keep their numbers; see KeptVersions
 	Exported    hlc.Time  // the export has all changes up to this time
 	Moves       id.Object // if set, the instance is no copy, but takes the place of this one
+	KeepsLife   bool      // the instance moves, or is restored over itself from a backup that has it under an earlier name
 }
 
 // Imported is the result of Manager.Restore.
@@ -153,7 +154,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sources.RetryTime)
 	defer cancel()
 	if e.header.Object != e.object {
-		if err := m.code.Instances.Renamed(ctx, e.object, earlier, e.restore.Moves != ""); err != nil {
+		if err := m.code.Instances.Renamed(ctx, e.object, earlier, e.restore.KeepsLife); err != nil {
 			return done, err
 		}
 	}
@@ -162,7 +163,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 	}
 	done.Notes = append(m.code.CheckRestored(ctx, e.object), m.checkSkippedMigrations(ctx, s.Script, e)...)
 	original := e.header.Object
-	if e.restore.Moves != "" {
+	if e.restore.KeepsLife {
 		original = e.object
 	}
 	done.Paused, err = scheduler.Queue{Kernel: m.code.Kernel}.PausedJobs(ctx, e.object, original)

@@ -120,3 +120,17 @@ func TestClusterRestoreWithWriters(t *testing.T) {
 	c.Move(t, "cart", c.Members[2]) // a restore makes its station the home
 	r.checkKillEndsFreeze(t)
 }
+
+// TestBackupsOfAllStations checks that the backups in a station's folder stay usable when another station takes charge.
+func TestBackupsOfAllStations(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 3, "STATION_BACKUP_TO=./backups", "STATION_BACKUP_MIN_FREE=1MiB")
+	first, third := c.Members[0], c.Members[2]
+	first.Kill()
+	runUntil(t, third, "station backup ls", `Cannot list the backups on station "station1": It is not active.`)
+	runUntil(t, third, "echo 'function GET() end' | station save shop - && station backup create", "Saved the backup")
+	runUntil(t, third, "station restore shop --backup latest --dry-run", `Cannot list the backups on station "station1"`)
+	runUntil(t, third, "station rm shop --yes", "")
+	c.AwaitAllVoting(t)
+	runUntil(t, first, "station restore shop --backup latest --yes", "Restored 1 object")
+}

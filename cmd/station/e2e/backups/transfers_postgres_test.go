@@ -14,6 +14,12 @@ func TestTransfersOnPostgres(t *testing.T) { checkTransfers(t, threeOnPostgres(t
 
 func TestCustomerOnPostgres(t *testing.T) { checkCustomer(t, threeOnPostgres(t)) }
 
+func TestTenantMigrationOnPostgres(t *testing.T) {
+	checkTenantMigration(t, threeOnPostgres(t, smallHistory))
+}
+
+func TestRenameOnPostgres(t *testing.T) { checkRenameWithMessages(t, threeOnPostgres(t)) }
+
 func TestLongRequestsOnPostgres(t *testing.T) {
 	t.Parallel()
 	c := threeOnPostgres(t, allowLoopback)
