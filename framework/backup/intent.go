@@ -140,10 +140,8 @@ const finishAdvice = `run "station restore" again to restore the remaining objec
 
 // finishReplacing imports the object named in an intent record. It returns nil once the staged copy is no longer needed.
 func (m *Manager) finishReplacing(ctx context.Context, in intent) error {
-	if in.Moves != "" { // a rename takes effect when it deletes the original
-		if exists, err := m.Sources.Inventory.Exists(ctx, in.Moves); exists || err != nil {
-			return err
-		}
+	if in.Moves != "" { // a rename deletes the original last, so nothing is missing
+		return m.reopen(ctx, in.Moves)
 	}
 	exists, err := m.Sources.Inventory.Exists(ctx, in.Object)
 	if err == nil && !exists {

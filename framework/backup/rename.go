@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// A rename restores a backup of the frozen instance under the new name. It imports the mounted instances first, and then replaces the
-// instance itself as any restore does, so the old and the new name never both exist.
+// A rename restores a backup of the frozen instance under the new name, and takes effect when it then deletes the original. A crash ends the
+// freeze, so the imported instances are fenced until that moment, and the originals from just before it.
 
 // prepareRename is prepare for a rename. It selects no items if an interrupted run has already moved the instance.
 func (r *restore) prepareRename(ctx context.Context) error {
@@ -37,12 +37,14 @@ func (r *restore) prepareRename(ctx context.Context) error {
 		return err
 	}
 	objects = slices.DeleteFunc(objects, func(object id.Object) bool { return !r.Only.Has(object) })
-	paused, err := r.pausedAmong(ctx, objects)
-	if err != nil {
-		return err
-	}
-	for _, object := range paused {
-		r.task.Paused = append(r.task.Paused, r.target(object))
+	for _, object := range objects {
+		info, err := storage.FindObject(ctx, r.Sources.Kernel.Directory.Objects, object)
+		if err != nil {
+			return err
+		}
+		if info.Due == storage.Held {
+			r.task.Paused = append(r.task.Paused, r.target(object))
+		}
 	}
 	backup, w := io.Pipe()
 	var writing sync.WaitGroup
@@ -71,17 +73,15 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 	}
 	old, oldErr := r.ownerOf(ctx, from)
 	next, nextErr := r.ownerOf(ctx, to)
-	first, rerun := r.earlierRun()
+	_, rerun := r.earlierRun()
 	switch {
 	case oldErr != nil || nextErr != nil:
 		return false, cmp.Or(oldErr, nextErr)
 	case rerun && !old.exists && next.exists && next.life == old.life:
 		return true, nil
-	case rerun && !old.exists: // for example, the station that has the staged export is down
-		return false, errs.New(errs.NotFound, "", "The rename cannot be finished, because %q is gone.%s", from, wayBack(first.Saved))
 	case !old.exists:
 		return false, kernel.NotInService(from)
-	case next.exists:
+	case next.exists && (!rerun || next.life != old.life):
 		return false, errs.New(errs.Conflict, "object_exists", "The object %q already exists. Choose another name.", to)
 	case next.life != "" && next.life != old.life:
 		return false, errs.New(errs.Conflict, "name_retired",
@@ -94,7 +94,10 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 	if len(mounted) > 0 && !rerun {
 		return false, errs.New(errs.Conflict, "object_exists", "The object %q already exists. Choose another name.", mounted[0])
 	}
-	return false, cmp.Or(err, instances.CheckName(ctx, to, p), instances.CheckNoOldIDs(ctx, from), instances.CheckNoOutbox(ctx, to, p.Settings))
+	if err == nil && !rerun {
+		err = instances.CheckNoOutbox(ctx, to, p.Settings)
+	}
+	return false, cmp.Or(err, instances.CheckName(ctx, to, p), instances.CheckNoOldIDs(ctx, from))
 }
 
 // owner is the instance that has a name, or has retired it.
@@ -103,12 +106,12 @@ type owner struct {
 	exists bool
 }
 
-func (r *restore) ownerOf(ctx context.Context, name id.Object) (owner, error) {
-	record, err := r.Sources.Instances.RecordOf(ctx, name)
+func (m *Manager) ownerOf(ctx context.Context, name id.Object) (owner, error) {
+	record, err := m.Sources.Instances.RecordOf(ctx, name)
 	if err != nil || record.Life != "" {
 		return owner{record.Life, true}, err
 	}
-	retired, err := r.Sources.Instances.Retirement(ctx, name)
+	retired, err := m.Sources.Instances.Retirement(ctx, name)
 	return owner{life: retired.Life}, err
 }
 
@@ -135,11 +138,11 @@ func (r *restore) warnOfRename(ctx context.Context, from, to id.Object) error {
 	warn := func(format string, args ...any) {
 		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf(format, args...))
 	}
-	if tokens := r.Sources.Instances.TokensNaming(from); tokens != nil {
-		warn("These tokens name %s, and need to be created again for %s: %s.", from, to, strings.Join(tokens, ", "))
+	if tokens := r.Tokens(from, to); tokens != nil {
+		warn("These tokens grant %s, and need to be created again for %s: %s.", from, to, strings.Join(tokens, ", "))
 	}
-	if tokens := r.Sources.Instances.TokensNaming(to); tokens != nil {
-		warn("These tokens name %s, and gain access to the data: %s.", to, strings.Join(tokens, ", "))
+	if tokens := r.Tokens(to, from); tokens != nil {
+		warn("These tokens grant %s, and gain access to the data: %s.", to, strings.Join(tokens, ", "))
 	}
 	if p, _ := r.Sources.Instances.Policy(from.Script()); p != nil { // checkRename has loaded the script
 		for _, host := range p.Hosts {
@@ -155,70 +158,84 @@ func (r *restore) warnOfRename(ctx context.Context, from, to id.Object) error {
 
 func (r *restore) isRenamed(p *RestoredObject) bool { return r.Rename && p.ID == id.Object(r.As) }
 
-// retireOriginal deletes the renamed instance, provided that neither it nor a mounted instance has changed since the backup.
-func (r *restore) retireOriginal(ctx context.Context) error {
+// commitRename deletes the original and opens its successor, provided that nothing has changed since the backup.
+func (r *restore) commitRename(ctx context.Context) error {
 	for _, item := range r.items {
-		if err := r.checkFrozen(&RestoredObject{ID: item.ID}); err != nil {
+		if err := cmp.Or(r.Sources.Instances.Fence(ctx, item.ID), r.checkFrozen(&RestoredObject{ID: item.ID})); err != nil {
 			return err
 		}
 	}
-	return r.Sources.Instances.Retire(ctx, id.Object(r.Only), id.Object(r.As))
+	if err := r.Sources.Instances.Retire(ctx, r.task.From, r.task.To); err != nil {
+		return err
+	}
+	return r.reopen(ctx, r.task.From)
 }
 
-// abandonRename deletes the mounted instances that an interrupted rename has copied, unless it has deleted the originals.
+// abandonRename deletes what an interrupted rename has imported, unless the rename has taken effect.
 func (m *Manager) abandonRename(ctx context.Context, t *Task) error {
 	if t.From == "" {
 		return nil
 	}
-	retired, err := m.Sources.Instances.Retirement(ctx, t.From)
-	if err != nil || retired.Successor == t.To {
+	if err := m.reopen(ctx, t.From); err != nil {
 		return err
 	}
-	if taken, err := m.Sources.Inventory.Exists(ctx, t.To); taken || err != nil {
+	old, oldErr := m.ownerOf(ctx, t.From)
+	next, nextErr := m.ownerOf(ctx, t.To)
+	if err := cmp.Or(oldErr, nextErr); err != nil || next.exists && next != old {
 		return err
 	}
 	copied, err := m.Sources.Instances.AwaitMounted(ctx, t.To)
+	if next.exists {
+		copied = append(copied, t.To)
+	}
 	for _, name := range copied {
 		err = cmp.Or(err, m.Sources.Instances.Erase(ctx, name))
 	}
 	return err
 }
 
-// resumeRenamed resumes the jobs that the import has paused.
-func (r *restore) resumeRenamed(ctx context.Context) error {
-	mounted, err := r.Sources.Instances.AwaitMounted(ctx, id.Object(r.As))
-	if err != nil {
+// reopening describes how to reopen an instance.
+type reopening struct {
+	Moved  bool // it has the new name
+	Paused bool // its jobs were paused before the rename
+}
+
+// reopen lets an instance whose rename is recorded accept writes again, with its mounted instances, under whichever name it has.
+func (m *Manager) reopen(ctx context.Context, from id.Object) error {
+	if err := m.Sources.Imports.Sync(ctx); err != nil {
 		return err
 	}
-	paused, err := r.pausedAmong(ctx, append(mounted, id.Object(r.As)))
-	for _, object := range paused {
-		if !slices.Contains(r.task.Paused, object) {
-			err = cmp.Or(err, r.resumeAt(ctx, object, struct{}{}))
-		}
+	all := m.tasks()
+	i := slices.IndexFunc(all, func(t Task) bool { return t.From == from })
+	if i < 0 { // another station has finished it
+		return nil
 	}
-	for i, p := range r.done.Objects {
-		if !slices.Contains(r.task.Paused, p.ID) {
-			r.done.Objects[i].PausedJobs = 0
+	t := &all[i]
+	for _, name := range []id.Object{t.From, t.To} {
+		if exists, err := m.Sources.Inventory.Exists(ctx, name); err != nil {
+			return err
+		} else if !exists {
+			continue
 		}
+		mounted, err := m.Sources.Instances.AwaitMounted(ctx, name)
+		for _, object := range append(mounted, name) {
+			err = cmp.Or(err, m.reopenAt(ctx, object, reopening{name == t.To, slices.Contains(t.Paused, object)}))
+		}
+		return err
 	}
-	return err
+	return nil
 }
 
-func (m *Manager) resumeHere(ctx context.Context, object id.Object, _ struct{}) error {
+func (m *Manager) reopenHere(ctx context.Context, object id.Object, how reopening) error {
+	if how.Moved {
+		m.Sources.Kernel.Thaw(object)
+	}
+	if err := m.Sources.Instances.Imported(ctx, object); err != nil || !how.Moved || how.Paused {
+		return err
+	}
 	_, err := scheduler.Queue{Kernel: m.Sources.Kernel}.ResumeJobs(ctx, object, id.NewRequest())
-	return err
-}
-
-// pausedAmong returns the instances whose jobs are paused.
-func (m *Manager) pausedAmong(ctx context.Context, names []id.Object) (paused []id.Object, err error) {
-	for _, name := range names {
-		info, err := storage.FindObject(ctx, m.Sources.Kernel.Directory.Objects, name)
-		if err != nil {
-			return nil, err
-		}
-		if info.Due == storage.Held {
-			paused = append(paused, name)
-		}
+	if errs.Is(err, errs.NotFound) { // its script is out of service, so no jobs can run
+		return nil
 	}
-	return paused, nil
+	return err
 }

@@ -86,6 +86,11 @@ func (t *Task) key() string {
 	return taskPrefix + storage.Hash(fmt.Append(nil, t.Command, t.Backup.UnixMicro()))[:16]
 }
 
+// lifeOfCopy returns the life of a copy that the restore creates. A rerun recognizes the copy by it.
+func (t *Task) lifeOfCopy(name id.Object) string {
+	return storage.Hash(fmt.Append(nil, name, t.Started.UnixNano()))[:16]
+}
+
 func (t *Task) problem() string {
 	if t.From != "" {
 		return fmt.Sprintf("The rename of %s to %s did not finish.", t.From, t.To)

@@ -142,7 +142,7 @@ func (r *restore) checkMax(ctx context.Context) error {
 
 // checkOwner refuses to restore a tenant under a name that another tenant has or has retired, whose tokens would still apply.
 func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) error {
-	if r.Force || !r.mayBeTenant(item) {
+	if r.Force || r.Rename || !r.mayBeTenant(item) { // a rename has its own checks
 		return nil
 	}
 	owner, err := r.liveRecord(ctx, target)
@@ -157,16 +157,30 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 	life := cmp.Or(owner.Life, retired.Life)
 	if retired.Successor != "" && !r.targets[retired.Successor] && !e.Remnant {
 		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf("%s was renamed to %s, which this restore leaves as it is. "+
-			"To replace that one instead, pass --as %[2]s.", target, retired.Successor))
+			`To replace that one, run "station restore %[1]s --as %[2]s" with this backup.`, target, retired.Successor))
 	}
 	if life == "" && target != item.ID {
 		return r.Sources.Instances.CheckNoOutbox(ctx, target, owner.Settings)
 	}
-	if life == "" || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
+	first, _ := r.earlierRun()
+	if life == "" || life == first.lifeOfCopy(target) || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
 		return nil
 	}
 	return errs.New(errs.Conflict, "other_instance", "The name %q belongs to another tenant than the one in the backup, or is retired. "+
 		"Choose another name with --as, or pass --force to replace that tenant, whose tokens stay valid.", target)
+}
+
+// lifeUnder returns the life that an instance gets under another ID. It keeps its own if it has been renamed to that ID since the backup.
+func (r *restore) lifeUnder(ctx context.Context, item Item, target id.Object) (string, error) {
+	life := r.exportOf(item.ID).Record.Life
+	live, err := r.liveRecord(ctx, target)
+	if err != nil || life == "" || live.Life != life {
+		return r.task.lifeOfCopy(target), err
+	}
+	if original, err := r.liveRecord(ctx, item.ID); err != nil || original.Life == life { // the first run stopped during the import
+		return r.task.lifeOfCopy(target), err
+	}
+	return life, nil
 }
 
 // mayBeTenant reports whether an item is a tenant in the backup, or its target's script may have tenants.

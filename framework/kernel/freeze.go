@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -58,9 +59,23 @@ func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
 	}
 	for set, ctx := range d.freezes.sets.Range {
 		if _, frozen := set.(*sync.Map).Load(name); frozen && ctx.(context.Context).Err() == nil {
-			return errs.New(errs.Unavailable, model.Restoring,
-				"The object %q is being restored or saved. Nothing was changed. Try again later.", name).WithRetryAfter(5 * time.Second)
+			return errFrozen(name)
 		}
 	}
 	return nil
+}
+
+// checkNotFrozen is like CheckNotFrozen, but also obeys keyspace.Fenced.
+func (o *object) checkNotFrozen(l *live) error {
+	if o.id.IsInstance() {
+		if _, fenced := l.state.Get(keyspace.Fenced); fenced {
+			return errFrozen(o.id)
+		}
+	}
+	return o.d.CheckNotFrozen(o.id)
+}
+
+func errFrozen(name id.Object) error {
+	return errs.New(errs.Unavailable, model.Restoring,
+		"The object %q is being restored or saved. Nothing was changed. Try again later.", name).WithRetryAfter(5 * time.Second)
 }

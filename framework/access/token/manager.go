@@ -1,6 +1,7 @@
 package token
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -131,10 +132,13 @@ func decode(name string, stored json.RawMessage) *record {
 // List returns all tokens, including expired ones, sorted by name.
 func (m *Manager) List() []Token { return slices.Clone(m.current().tokens) }
 
-// Naming returns the names of the unexpired tokens whose scope names a tenant.
-func (m *Manager) Naming(tenant id.Object) (names []string) {
+// Naming returns the name of an unexpired token whose scope names a tenant, or "" if there is none.
+func (m *Manager) Naming(tenant id.Object) string { return cmp.Or(m.Granting(tenant, tenant)...) }
+
+// Granting returns the names of the unexpired tokens whose scope names a tenant, or covers it but not another one.
+func (m *Manager) Granting(tenant, except id.Object) (names []string) {
 	for _, t := range m.current().tokens {
-		if t.Only.Names(tenant) && !t.Expired(time.Now()) {
+		if (t.Only.Names(tenant) || t.Only.Contains(tenant) && !t.Only.Contains(except)) && !t.Expired(time.Now()) {
 			names = append(names, t.Name)
 		}
 	}

@@ -46,8 +46,8 @@ type Restoration struct {
 
 	First, Kept uint64    // the versions from First up to Kept keep their numbers; see KeptVersions
 	Exported    hlc.Time  // the export has all changes up to this time
-	Moves       id.Object // if set, the instance is no copy, but takes the place of this one
-	KeepsLife   bool      // the instance moves, or is restored over itself from a backup that has it under an earlier name
+	Moves       id.Object // if set, the instance is no copy, but takes the place of this one; it stays frozen and fenced
+	Life        string    // of an instance that is restored under another ID
 }
 
 // Imported is the result of Manager.Restore.
@@ -150,23 +150,22 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 		m.code.Instances.ResetMounted(resetting, e.object) // only disconnects listeners, and logs a failure
 		cancel()
 	}
-	m.code.Kernel.Thaw(e.object)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sources.RetryTime)
 	defer cancel()
 	if e.header.Object != e.object {
-		if err := m.code.Instances.Renamed(ctx, e.object, earlier, e.restore.KeepsLife); err != nil {
+		if err := m.code.Instances.Renamed(ctx, e.object, e.restore.Life, earlier); err != nil {
 			return done, err
 		}
 	}
+	if e.restore.Moves != "" {
+		return done, m.code.Instances.Fence(ctx, e.object)
+	}
+	m.code.Kernel.Thaw(e.object)
 	if err := m.code.Instances.Imported(ctx, e.object); err != nil || missing != nil {
 		return done, err
 	}
 	done.Notes = append(m.code.CheckRestored(ctx, e.object), m.checkSkippedMigrations(ctx, s.Script, e)...)
-	original := e.header.Object
-	if e.restore.KeepsLife {
-		original = e.object
-	}
-	done.Paused, err = scheduler.Queue{Kernel: m.code.Kernel}.PausedJobs(ctx, e.object, original)
+	done.Paused, err = scheduler.Queue{Kernel: m.code.Kernel}.PausedJobs(ctx, e.object, e.header.Object)
 	if errs.Is(err, errs.Source) { // the jobs stay paused, uncounted
 		return done, nil
 	}

@@ -66,4 +66,9 @@ func TestResticLeftovers(t *testing.T) {
 	if text := out.String(); strings.Contains(text, stationTag) || !strings.Contains(text, "not-a-station") {
 		t.Errorf("got the snapshots %s, want only the other program's", text)
 	}
+
+	must(t, os.WriteFile(filepath.Join(r.repository, "snapshots", strings.Repeat("ab", 32)), make([]byte, 300), 0o600))
+	if found, err := r.list(ctx); err != nil || len(found.Unreadable) != 1 {
+		t.Errorf("with a damaged snapshot: got %+v (%v), want it to be named", found, err)
+	}
 }

@@ -339,6 +339,32 @@ func TestForeignBackups(t *testing.T) {
 	})
 }
 
+// TestRestoreDuringBackup checks that a restore does not wait for a running backup, and that its source does not expire.
+func TestRestoreDuringBackup(t *testing.T) {
+	f := newFixture(t)
+	f.Keep = day
+	running, unfinished := f.plant(ourSeries, 2*day), f.plant(ourSeries, 3*day)
+	f.plant(ourSeries, 4*day)
+	f.Needed = func(id string) bool { return id == unfinished }
+	uploading, restoring, saved := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	f.Create = func(context.Context, io.Writer) (backup.Manifest, error) {
+		close(uploading)
+		<-restoring
+		return backup.Manifest{}, nil
+	}
+	go func() {
+		defer close(saved)
+		f.step(t.Context(), time.Now())
+	}()
+	<-uploading
+	must(t, f.Restore(t.Context(), running, func(io.Reader) (bool, error) {
+		close(restoring)
+		<-saved
+		return true, nil
+	}))
+	f.wantFiles(1, running, unfinished)
+}
+
 func TestDamagedBackupIsReportedAndReplaced(t *testing.T) {
 	f := newFixture(t)
 	name := f.plant(ourSeries, time.Hour)

@@ -165,7 +165,7 @@ func (m *Manager) releaseUnlessGranted(tx kernel.Tx, name id.Object) (token stri
 	if !isTaken(tx) {
 		return ""
 	}
-	token = cmp.Or(m.TokensNaming(name)...)
+	token = m.TokenNaming(name)
 	if token == "" {
 		tx.SetReserved(keyspace.Retired, instance.Retirement{Until: m.Kernel.Now().UTC()}.Value())
 	}

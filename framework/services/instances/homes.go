@@ -21,6 +21,7 @@ type routes struct {
 	upgrade      rpc.Action[id.Object, upgradeRequest]
 	erase        rpc.Action[id.Object, instance.Selector]
 	retire       rpc.Action[id.Object, id.Object]
+	fence        rpc.Action[id.Object, none]
 	reset        rpc.Action[id.Object, none]
 	purge        rpc.Action[id.Object, none]
 
@@ -54,6 +55,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		upgrade:        rpc.RegisterAction(shards, "/instance/upgrade", m.upgradeHere),
 		erase:          rpc.RegisterAction(peers, "/instance/erase", m.erase),
 		retire:         rpc.RegisterAction(peers, "/instance/retire", m.retire),
+		fence:          rpc.RegisterAction(peers, "/instance/fence", m.fenceHere),
 		reset:          rpc.RegisterAction(shards, "/instance/reset", m.resetIfAbsent),
 		purge:          rpc.RegisterAction(shards, "/instance/purge", m.purge),
 		objects:        registerRead(replicas, "/script/objects", m.Store.Objects),

@@ -43,8 +43,8 @@ type Dependencies struct {
 	Kernel *kernel.Dispatcher
 	// CheckHosts returns an error if a new tenant would not be served under its script's wildcards.
 	CheckHosts func(ctx context.Context, tenant id.Object, wildcards []string) error
-	// TokensNaming is token.Manager.Naming.
-	TokensNaming func(tenant id.Object) []string
+	// TokenNaming is token.Manager.Naming.
+	TokenNaming func(tenant id.Object) string
 	// AwaitBackups is backup.Manager.AwaitCuts.
 	AwaitBackups func(ctx context.Context, from, to id.Object) error
 	// Elsewhere returns an object's home, or "" if that is this station.
@@ -67,7 +67,7 @@ func Isolated(k *kernel.Dispatcher) Dependencies {
 	return Dependencies{
 		Kernel:       k,
 		CheckHosts:   func(context.Context, id.Object, []string) error { return nil },
-		TokensNaming: func(id.Object) []string { return nil },
+		TokenNaming:  func(id.Object) string { return "" },
 		AwaitBackups: func(context.Context, id.Object, id.Object) error { return nil },
 		Elsewhere:    func(id.Object) id.Station { return "" },
 		Stations:     func() []id.Station { return []id.Station{k.Station} },

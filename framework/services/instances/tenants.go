@@ -85,9 +85,9 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 	return err
 }
 
-// Renamed assigns a new life and the new ID's tenant to an instance that was restored under that ID. earlier is the retirement that the
-// restore has replaced. If moved is set, the instance is no copy, so it keeps its life.
-func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.Retirement, moved bool) (err error) {
+// Renamed assigns a life and the new ID's tenant to an instance that was restored under that ID. If life is empty, it chooses one. earlier is
+// the retirement that the restore has replaced.
+func (m *Manager) Renamed(ctx context.Context, name id.Object, life string, earlier instance.Retirement) (err error) {
 	var owner instance.Record
 	tenant, mounted := name.Tenant()
 	if mounted {
@@ -95,15 +95,18 @@ func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.
 			return err
 		}
 	}
-	if earlier.Active() && moved { // it returns to an earlier name, whose messages are its own
+	if earlier.Active() && earlier.Life == life { // it returns to an earlier name, whose messages are its own
 		earlier = instance.Retirement{}
 	} else if earlier.Active() {
 		earlier = instance.Retirement{Until: m.Kernel.Now().UTC()}
 	}
 	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
 		r, exists := tx.Instance()
-		if exists && !moved {
-			r.Life, r.Tenant = "", owner.Life // the commit chooses the life
+		if exists {
+			r.Life, r.Tenant = life, cmp.Or(owner.Life, r.Tenant) // a rename imports the tenant last
+			if !mounted {
+				r.Tenant = ""
+			}
 			tx.SetReserved(keyspace.Instance, r.Value())
 		}
 		if r.Tenants {
@@ -111,6 +114,24 @@ func (m *Manager) Renamed(ctx context.Context, name id.Object, earlier instance.
 		}
 		return nil
 	})
+}
+
+// Fence makes an existing instance refuse changes, even after a crash or a failover, until Imported is called for it.
+func (m *Manager) Fence(ctx context.Context, name id.Object) error {
+	return m.at.fence(ctx, name, none{})
+}
+
+func (m *Manager) fenceHere(ctx context.Context, name id.Object, _ none) error {
+	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		if _, exists := tx.Instance(); exists {
+			tx.SetReserved(keyspace.Fenced, []byte("true"))
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return m.awaitReplica(ctx, name)
 }
 
 // ResetMounted discards the listeners and VMs of a restored tenant's mounted instances that were never written. Otherwise, their close

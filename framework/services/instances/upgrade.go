@@ -136,9 +136,12 @@ func (m *Manager) Recheck(script id.Object) {
 }
 
 // Imported brings an instance up to date that was imported directly into storage, and may be older than the last upgrade. It counts as a
-// write. The instance cannot expire before that, because its jobs are still paused.
+// write. The instance cannot expire before that, because its jobs are still paused. Imported also removes keyspace.Fenced.
 func (m *Manager) Imported(ctx context.Context, name id.Object) error {
 	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+		if _, fenced := tx.Get(keyspace.Fenced); fenced {
+			tx.SetReserved(keyspace.Fenced, nil)
+		}
 		r, exists := tx.Instance()
 		if exists {
 			r.NoteWrite(m.Kernel.Now())

@@ -39,7 +39,7 @@ end
 const (
 	badMigration  = `object.migrations = { "convert" }`
 	goodMigration = badMigration + ` STATUS = "done"`
-	smallHistory  = "STATION_HISTORY_SIZE=1MiB"
+	smallUndo     = "GOMEMLIMIT=64MiB" // limits an undo to 4 MiB
 )
 
 func (s site) deploy(name, source string) string {
@@ -67,7 +67,7 @@ func checkTenantMigration(t *testing.T, c *stationtest.Cluster) {
 	s.deploy("room", "object.instances = { max = 9 }"+orders)
 	s.deploy("team", source)
 	s.run(fmt.Sprintf(each, "station create team:t$n; station run team:t$n POST count=3; station run team:t$n POST /rooms/a count=2"))
-	s.run(fmt.Sprintf(each, "station run team:t1 POST count=400"))
+	s.run(fmt.Sprintf(each, "station run team:t1 POST count=500"))
 	dump := fmt.Sprintf(each, "station state ls team:t$n -n 0 -o csv; station state ls room:team.t$n.a -o csv")
 	want, before := s.run(dump), time.Now()
 
@@ -88,11 +88,11 @@ func checkTenantMigration(t *testing.T, c *stationtest.Cluster) {
 }
 
 func TestTenantMigrationOnOneStation(t *testing.T) {
-	checkTenantMigration(t, standalone(t, smallHistory))
+	checkTenantMigration(t, standalone(t, smallUndo))
 }
 
 func TestTenantMigrationOnRaft(t *testing.T) {
-	checkTenantMigration(t, stationtest.NewCluster(t, 3, smallHistory))
+	checkTenantMigration(t, stationtest.NewCluster(t, 3, smallUndo))
 }
 
 // checkRenameWithMessages renames a tenant several times while messages pass to its first name, from it to a room, and on to the sender.

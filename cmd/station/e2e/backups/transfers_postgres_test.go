@@ -15,7 +15,7 @@ func TestTransfersOnPostgres(t *testing.T) { checkTransfers(t, threeOnPostgres(t
 func TestCustomerOnPostgres(t *testing.T) { checkCustomer(t, threeOnPostgres(t)) }
 
 func TestTenantMigrationOnPostgres(t *testing.T) {
-	checkTenantMigration(t, threeOnPostgres(t, smallHistory))
+	checkTenantMigration(t, threeOnPostgres(t, smallUndo))
 }
 
 func TestRenameOnPostgres(t *testing.T) { checkRenameWithMessages(t, threeOnPostgres(t)) }

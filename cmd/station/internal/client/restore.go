@@ -52,7 +52,7 @@ func rename(c *call) error {
 	preview := func(plan *apitypes.RestoreResult) {
 		moved := slices.DeleteFunc(slices.Clone(plan.Objects), func(o apitypes.RestoredObject) bool { return o.Deleted })
 		if len(moved) == 0 {
-			fmt.Fprintf(out, "On %s, an interrupted rename has already moved the data. Its jobs will be resumed.\n", c.at)
+			fmt.Fprintf(out, "On %s, an interrupted rename has already moved the data. It will be finished.\n", c.at)
 			return
 		}
 		fmt.Fprintf(out, "On %s, %s will become %s, with %s.\n", c.at, c.arg(0), c.arg(1),

@@ -1,0 +1,132 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// interrupt stops a restore after the given number of objects, and returns the ID of the backup that it has saved.
+func (s *station) interrupt(file string, o backup.RestoreOptions, after int) string {
+	s.t.Helper()
+	ctx, cancel := context.WithCancel(s.t.Context())
+	defer cancel()
+	o.Replace = !o.Rename
+	o.Progress = func(p backup.Progress) {
+		if !p.Saving && p.Done == after {
+			cancel()
+		}
+	}
+	done, err := s.parts.Backups.Restore(ctx, strings.NewReader(file), o)
+	if err == nil || errs.From(err).Code != "restore_stopped" {
+		s.t.Fatalf("got %v, want a stopped restore", err)
+	}
+	return done.Saved
+}
+
+// wantUnfinished checks whether health and a new backup report an unfinished restore.
+func (s *station) wantUnfinished(when string, want bool) {
+	s.t.Helper()
+	m, err := backup.Verify(strings.NewReader(s.do("GET", "/api/backup", "").body))
+	must(s.t, err)
+	if reasons := s.parts.Backups.HealthReasons(s.t.Context()); (m.Err() != nil) != want || (len(reasons) > 0) != want {
+		s.t.Errorf("%s: got the backup error %v and the problems %v, want unfinished to be %t", when, m.Err(), reasons, want)
+	}
+}
+
+func TestRestoreRecord(t *testing.T) {
+	s := open(t, "a.lua", backedUpCounter, "c.lua", "object.instances = { max = 9 } "+backedUpCounter)
+	s.do("POST", "/objects/c:1", "")
+	s.do("POST", "/objects/c:2", "")
+	file := s.do("GET", "/api/backup", "").body
+	saved := s.interrupt(file, backup.RestoreOptions{Only: "c:*", Source: "nightly"}, 1)
+	if !s.parts.Backups.Needs(saved) || !s.parts.Backups.Needs("nightly") {
+		t.Error("the source or the reversal may expire")
+	}
+	mixed := s.do("GET", "/api/backup", "").body
+	for _, c := range []struct {
+		name, query, file string
+		unfinished        bool
+	}{
+		{"another object", "&object=a", file, true},
+		{"a part of the selection", "&object=c:2", file, true},
+		{"the half-restored data", "", mixed, true},
+		{"everything", "", file, false},
+		{"the half-restored data again", "", mixed, true},
+	} {
+		if e := s.restore("replace=true"+c.query, c.file); e.Error != nil {
+			t.Fatalf("restoring %s: %+v", c.name, e.Error)
+		}
+		s.wantUnfinished("after restoring "+c.name, c.unfinished)
+	}
+	s.reverse(saved)
+	s.wantUnfinished("after the reversal", false)
+
+	s.interrupt(file, backup.RestoreOptions{}, 1)
+	s.do("DELETE", "/api/losses?object=a", "").wantStatus(t, 404)
+	s.do("DELETE", "/api/losses", "").wantStatus(t, 200)
+	s.wantUnfinished("after accepting the loss", false)
+}
+
+// openTeam returns a station with the tenant team:ada, whose rooms "a" and "b" have counted to 1.
+func openTeam(t *testing.T) *station {
+	s := open(t, "team.lua", mountingTeam, "room.lua", "object.instances = { max = 9 } "+backedUpCounter)
+	s.do("POST", "/api/objects/team:ada/create", "")
+	s.do("POST", "/objects/room:team.ada.a", "").want(t, 200, "1")
+	s.do("POST", "/objects/room:team.ada.b", "").want(t, 200, "1")
+	return s
+}
+
+// TestInterruptedRename stops a rename after each of its steps. The rooms must accept writes under exactly one name, and keep them.
+func TestInterruptedRename(t *testing.T) {
+	for after := 1; after < 6; after++ {
+		s := openTeam(t)
+		s.interrupt("", backup.RestoreOptions{Only: "team:ada", As: "team:ida", Rename: true}, after)
+		s.wantUnfinished("after an interruption", true)
+		old, next := s.do("POST", "/objects/room:team.ada.a", ""), s.do("POST", "/objects/room:team.ida.a", "")
+		if (old.StatusCode == http.StatusOK) == (next.StatusCode == http.StatusOK) {
+			t.Errorf("after %d steps, the old name responds with %s and the new one with %s", after, old.body, next.body)
+		}
+		if e := s.do("POST", "/api/objects/team:ada/rename?to=team:ida", "").lastEvent(t); e.Error != nil {
+			t.Fatalf("after %d steps: %+v", after, e.Error)
+		}
+		s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "3")
+		s.wantUnfinished("after the rerun", false)
+	}
+}
+
+// TestRenameDeletesLast checks that the data never exists only on the disk of the station that runs the rename.
+func TestRenameDeletesLast(t *testing.T) {
+	s := openTeam(t)
+	s.store.onImported = func() {
+		if exists, err := s.parts.Sources.Inventory.Exists(t.Context(), "team:ada"); !exists {
+			t.Errorf("the original is gone during an import (%v)", err)
+		}
+	}
+	s.do("POST", "/api/objects/team:ada/rename?to=team:ida", "")
+	s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "2")
+}
+
+func TestAbandonedRename(t *testing.T) {
+	s := openTeam(t)
+	s.interrupt("", backup.RestoreOptions{Only: "team:ada", As: "team:ida", Rename: true}, 1)
+	s.do("POST", "/api/objects/team:ada/rename?to=team:uma", "").wantError(t, 409, "import_in_progress")
+	s.do("DELETE", "/api/losses", "").wantStatus(t, 200)
+	s.do("POST", "/objects/room:team.ada.a", "").want(t, 200, "2")
+	s.do("POST", "/api/objects/team:ida/create", "").wantStatus(t, 201)
+	s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "1")
+}
+
+// TestInterruptedCopy checks that a rerun recognizes the tenant that its first run has created.
+func TestInterruptedCopy(t *testing.T) {
+	s := openTeam(t)
+	file := s.do("GET", "/api/backup/team:ada", "").body
+	s.interrupt(file, backup.RestoreOptions{As: "team:ida"}, 1)
+	s.restore("replace=true&as=team:ida", file)
+	s.do("GET", "/objects/room:team.ida.b", "").want(t, 200, "1")
+	s.wantUnfinished("after the rerun", false)
+}
