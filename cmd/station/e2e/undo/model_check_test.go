@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/api/apitypes"
+	backups "github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -40,8 +41,34 @@ func (m *model) checkSource() {
 	m.equal("live script", source.Source, m.script.text())
 }
 
+func (m *model) checkVersions() {
+	var page struct {
+		Versions []struct {
+			Number uint64 `json:"version_id"`
+		}
+	}
+	m.api(http.MethodGet, "/versions?limit=1000", nil, &page)
+	var got, want []uint64
+	for _, v := range slices.Backward(page.Versions) {
+		got = append(got, v.Number)
+	}
+	for _, v := range m.versions {
+		want = append(want, v.number)
+	}
+	m.equal("versions of "+m.object, got, want)
+}
+
+// hasUnfinishedRestore reports whether a new backup is incomplete because of an unfinished restore. Otherwise, it must be complete.
+func (m *model) hasUnfinishedRestore() bool {
+	manifest, err := backups.Verify(strings.NewReader(m.send(http.MethodGet, "/api/backup", nil, nil).Body))
+	m.equal("error", err, nil)
+	unfinished := len(manifest.Unfinished) > 0
+	m.equal("the backup is incomplete, with the failures "+encode(manifest.Failed), manifest.Err() != nil, unfinished)
+	return unfinished
+}
+
 func (m *model) addMoment() {
-	m.moments = append(m.moments, moment{time.Now(), m.commits, len(m.imports), maps.Clone(m.values), maps.Clone(m.batches), m.script})
+	m.moments = append(m.moments, moment{time.Now(), m.commits, maps.Clone(m.values), maps.Clone(m.batches), m.script})
 }
 
 // awaitBackgroundWork waits until the keys with a short TTL have expired and the migrations have finished or failed. It does not call the

@@ -29,7 +29,6 @@ type data struct {
 	lost    []change             // removed from the history by erasures
 	commits int
 	marked  []int // the commits that changed a migration's marker
-	imports []int // the number of commits at each import
 	moments []moment
 
 	script   script
@@ -63,7 +62,6 @@ type change struct {
 type moment struct {
 	at      time.Time
 	commits int
-	imports int
 	values  values
 	batches map[string]int
 	script  script
@@ -174,15 +172,6 @@ func (d *data) commit(by author, edits ...edit) {
 			d.history = append(d.history, c)
 		}
 	}
-}
-
-// imported records that the data was imported or restored from a backup.
-func (d *data) imported() { d.imports = append(slices.Clip(d.imports), d.commits) }
-
-// mayBeUncovered reports whether an import follows a moment with no listed change in between.
-func (d *data) mayBeUncovered(at moment) bool {
-	return len(d.imports) > at.imports &&
-		!slices.ContainsFunc(d.history, func(c change) bool { return c.commit > at.commits && c.commit <= d.imports[at.imports] })
 }
 
 // changes returns a key's history, oldest first.

@@ -15,17 +15,35 @@ import (
 type project struct {
 	data
 	deployed script       // differs from the live script after a hotfix
-	undoable []deployment // oldest first
+	records  []deployment // including the rollbacks, oldest first
+	undoable []int        // indexes in records
 }
 
 type deployment struct {
-	id     int // unique within a run
-	before script
-	forced bool // it overwrote a hotfix
+	before, after savedVersion
+	forced        bool // it overwrote a hotfix
 }
 
 func (p project) cloneProject() project {
-	return project{p.clone(), p.deployed, slices.Clone(p.undoable)}
+	return project{p.clone(), p.deployed, slices.Clone(p.records), slices.Clone(p.undoable)}
+}
+
+func (p project) live() savedVersion { return savedVersion{p.version, p.script} }
+
+// hasHotfix reports whether the live script has a change that no deployment made. A restore that only took back deployments is none.
+func (p project) hasHotfix() bool {
+	if p.script == p.deployed {
+		return false
+	}
+	for _, d := range slices.Backward(p.records) {
+		if d.forced || slices.Contains(p.versions, d.after) {
+			break
+		}
+		if slices.Contains(p.versions, d.before) {
+			return d.before.script != p.script
+		}
+	}
+	return true
 }
 
 // sameMigrations returns a new script that has the same migrations and behavior as the live one.
@@ -144,11 +162,11 @@ func (m *model) deployFirst() {
 // deploy sends a request to make a script live and reports whether the deployment took place. It checks that the station rejects the
 // request when it should.
 func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
-	code := ""
+	code, d := "", deployment{before: m.live(), forced: m.hasHotfix() && m.script != s}
 	switch {
 	case !r.Force && s.migrations < m.script.migrations:
 		code = "past_migration"
-	case !r.Force && m.script != m.deployed && m.script != s:
+	case !r.Force && d.forced:
 		code = "deployment_conflict"
 	case !m.canRun(s):
 		code = "checks_failed"
@@ -157,15 +175,23 @@ func (m *model) deploy(r apitypes.DeployRequest, s script) bool {
 	m.wantCode(code, http.MethodPost, "/api/deployments", r)
 	if code == "" {
 		m.wentLive(s)
+		m.record(d)
 	}
 	return code == ""
 }
 
+// record adds a deployment that has just ended to the model, unless it changed nothing.
+func (m *model) record(d deployment) {
+	d.after = m.live()
+	if d.after != d.before {
+		m.records = append(m.records, d)
+	}
+}
+
 func (m *model) deployScript() {
 	s := m.randomScript()
-	d := deployment{id: m.releases, before: m.script, forced: m.script != m.deployed}
 	if m.deploy(apitypes.DeployRequest{Files: m.files(s), Force: !m.oneIn(4)}, s) {
-		m.deployed, m.undoable = s, append(m.undoable, d)
+		m.deployed, m.undoable = s, append(m.undoable, len(m.records)-1)
 	}
 }
 
@@ -174,18 +200,18 @@ func (m *model) rollBackDeployment() {
 		return
 	}
 	last := len(m.undoable) - 1
-	d := m.undoable[last]
+	d := m.records[m.undoable[last]]
 	r := apitypes.DeployRequest{Rollback: true, Force: m.oneIn(2)}
-	if d.before == (script{}) { // the version was deleted with the object
+	if !slices.Contains(m.versions, d.before) { // a restore has dropped the version
 		m.wantCode("nothing_to_roll_back", http.MethodPost, "/api/deployments", r)
 		return
 	}
-	if !m.deploy(r, d.before) {
+	if !m.deploy(r, d.before.script) {
 		return
 	}
 	m.undoable = m.undoable[:last]
 	if !d.forced {
-		m.deployed = d.before
+		m.deployed = d.before.script
 	}
 }
 
@@ -206,5 +232,7 @@ func (m *model) pruneScript() {
 	m.wantCode("not_found", http.MethodPost, "/objects/"+m.object, m.randomInput())
 	// The data may have the marker of a migration that the script has dropped.
 	m.send(http.MethodPost, "/api/deployments", apitypes.DeployRequest{Rollback: true, Force: true}, nil)
+	d := deployment{before: m.live()}
 	m.newVersion()
+	m.record(d)
 }

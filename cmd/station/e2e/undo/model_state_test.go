@@ -243,11 +243,7 @@ func (m *model) reverse(done apitypes.Reverted, s scope, before values) {
 func (m *model) undoToTime() {
 	now, s := m.moments[len(m.moments)-1], m.randomScope()
 	withCode := s == scope{} && !m.isInstance() && m.oneIn(2)
-	to := pickRecent(m, m.moments)
-	if m.mayBeUncovered(to) {
-		return
-	}
-	done := m.undoTo(to, s, withCode)
+	done := m.undoTo(pickRecent(m, m.moments), s, withCode)
 	crossed := len(done.Migrations) > 0
 	switch {
 	case !m.oneIn(3):

@@ -1,6 +1,7 @@
 package undo_test
 
 import (
+	"bufio"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -37,6 +38,11 @@ func (m *model) restart() {
 	if m.listener != nil && !m.listener.ended {
 		m.receiveEvents() // a station that stops may drop them
 	}
+	m.stopOrKill()
+	m.startAgain()
+}
+
+func (m *model) stopOrKill() {
 	if m.oneIn(2) {
 		m.note("stop")
 		m.station.Shutdown()
@@ -44,7 +50,6 @@ func (m *model) restart() {
 		m.note("kill")
 		m.station.Kill()
 	}
-	m.startAgain()
 }
 
 // startAgain restarts the station after it has exited. On shared storage, it sometimes starts a station with an empty disk instead, which
@@ -118,16 +123,30 @@ func (m *model) randomBackup() backup {
 	return b
 }
 
-// replaced records in the model that the object was deleted and then recreated from a backup.
-func (m *model) replaced(b backup) {
-	m.data = b.clone()
-	m.imported()
-	m.newVersion()
-	m.versions = m.versions[:len(b.versions)] // the restore adds none
-	m.renumber(func(version uint64) uint64 { return version + m.version - b.version })
-	for i := range m.undoable { // the records remain, but their versions are gone
-		m.undoable[i].before = script{}
+// replaced records in the model that a restore has replaced the object, and returns the mapping of the backup's version numbers. A version
+// keeps its number if the station has it, or if the restore is a reversal. If all of them do, the restore adds a copy of the newest.
+func (m *model) replaced(from data, reversal bool) (renumber func(uint64) uint64) {
+	var kept uint64
+	for _, v := range from.versions {
+		if reversal || slices.Contains(m.versions, v) {
+			kept = v.number
+		}
 	}
+	m.data = from.clone()
+	m.newVersion()
+	added := m.version - from.version
+	renumber = func(version uint64) uint64 {
+		if version <= kept {
+			return version
+		}
+		return version + added
+	}
+	if kept < from.version {
+		m.versions = m.versions[:len(from.versions)]
+		m.renumber(renumber)
+	}
+	m.checkVersions()
+	return renumber
 }
 
 // restoreDeleted deletes the object, and restores it from a backup that holds nothing else.
@@ -135,6 +154,7 @@ func (m *model) restoreDeleted() {
 	b := m.randomBackup()
 	m.wantCode("object_exists", http.MethodPut, "/api/restore", b.selection)
 	m.api(http.MethodDelete, "", nil, nil)
+	m.versions = nil
 	b.backup = b.selection
 	m.restore(b, "")
 }
@@ -150,38 +170,69 @@ func (m *model) restoreBackup() {
 }
 
 func (m *model) restoreAll(b backup) {
-	m.restore(b, "")
+	renumber := m.restore(b, "")
 	m.deployed = b.deployed
-	for i := range min(len(m.undoable), len(b.undoable)) { // the deployments in the backup can be undone again
-		if m.undoable[i].id == b.undoable[i].id {
-			m.undoable[i] = b.undoable[i]
-		}
+	for i, d := range b.records { // the deployments in the backup can be undone again
+		d.before.number, d.after.number = renumber(d.before.number), renumber(d.after.number)
+		m.records[i] = d
 	}
 }
 
-func (m *model) restore(b backup, query string) {
-	events := m.send(http.MethodPut, "/api/restore?replace=true"+query, b.backup, nil).Body
-	if !strings.Contains(events, `"result"`) {
-		m.t.Fatalf("the restore failed: %s", events)
+// restore restores a backup. An undo can then reach all of the backup's moments, but not the time between the backup and the restore.
+func (m *model) restore(b backup, query string) (renumber func(uint64) uint64) {
+	uncovered := time.Now().UTC().Format(time.RFC3339Nano)
+	time.Sleep(time.Millisecond) // the resolution of an undo to a time
+	m.sendRestore(http.MethodPut, "/api/restore?replace=true"+query, b.backup)
+	m.wantCode("before_history", http.MethodGet, m.path("/history/undo?to="+uncovered), nil)
+	return m.replaced(b.data, false)
+}
+
+// sendRestore sends a restore request that must succeed.
+func (m *model) sendRestore(method, path, tar string) *apitypes.RestoreResult {
+	last := lastEvent(strings.NewReader(m.send(method, path, tar, nil).Body), func(apitypes.RestoreEvent) {})
+	if last.Result == nil {
+		m.t.Fatalf("the restore failed: %s", encode(last))
 	}
-	m.replaced(b)
+	return last.Result
+}
+
+// watchRestore sends a restore request, passes each event to watch as it arrives, and returns the last one.
+func (m *model) watchRestore(method, path, tar string, watch func(apitypes.RestoreEvent)) apitypes.RestoreEvent {
+	request, err := http.NewRequestWithContext(m.t.Context(), method, m.url+path, strings.NewReader(tar))
+	m.equal("error", err, nil)
+	response, err := m.client.Do(request)
+	m.equal("error", err, nil)
+	defer response.Body.Close() //nolint:errcheck // read-only
+	m.note("%s %s: %d", method, path, response.StatusCode)
+	m.equal("status of the restore", response.StatusCode, http.StatusOK)
+	return lastEvent(response.Body, watch)
+}
+
+// lastEvent passes each event of a restore to watch, and returns the last one. The stream may be cut off.
+func lastEvent(stream io.Reader, watch func(apitypes.RestoreEvent)) (last apitypes.RestoreEvent) {
+	events := listener{lines: bufio.NewScanner(stream)}
+	for {
+		var e apitypes.RestoreEvent
+		if !events.next(&e) {
+			return last
+		}
+		watch(e)
+		last = e
+	}
 }
 
 // interruptRestore kills the station during a restore. The object must then be either unchanged or fully restored, and a second restore
 // must succeed.
 func (m *model) interruptRestore() {
 	b := m.randomBackup()
-	body := strings.NewReader(b.backup)
-	request, err := http.NewRequestWithContext(m.t.Context(), http.MethodPut, m.url+"/api/restore?replace=true", body)
-	m.equal("error", err, nil)
-	response, err := m.client.Do(request) // the response begins once the backup has been checked
-	m.equal("error", err, nil)
 	delay := time.Duration(m.rand.IntN(1 << m.rand.IntN(16)))
 	m.note("kill %d µs into a restore", delay)
-	time.Sleep(delay * time.Microsecond)
-	m.station.Kill()
-	_, _ = io.Copy(io.Discard, response.Body) // the stream may be cut off
-	_ = response.Body.Close()
+	m.watchRestore(http.MethodPut, "/api/restore?replace=true", b.backup, func(e apitypes.RestoreEvent) {
+		if e.Preview != nil {
+			time.Sleep(delay * time.Microsecond)
+			m.station.Kill()
+		}
+	})
 	m.startAgain()
 
 	var page struct{ State values }
@@ -193,6 +244,7 @@ func (m *model) interruptRestore() {
 		m.equal("state after an interrupted restore", page.State, b.values)
 	}
 	m.restoreAll(b)
+	m.equal("a restore is unfinished", m.hasUnfinishedRestore(), false)
 }
 
 // rebuildStation discards the station and restores a backup on a new one, which has no tokens.
@@ -200,11 +252,10 @@ func (m *model) rebuildStation() {
 	b := m.randomBackup()
 	m.station.Kill()
 	m.startEmpty()
-	m.highest = 0
+	m.highest, m.versions = 0, nil
 	m.restore(b, "")
 	m.equal("live version", m.version, b.version)
 	m.project, m.backups = b.cloneProject(), []backup{b}
-	m.imported()
 	for i := range m.tokens {
 		m.tokens[i].revoked = true
 	}

@@ -36,11 +36,14 @@ var tenantOperations = []operation[*saas]{
 	{"delete all tenants", 1, func(s *saas) { s.deleteTenants(scriptOf(s.randomTenant()), s.oneIn(3)) }},
 	{"give a name to another customer", 1, (*saas).reuseName},
 	{"back up", 2, func(s *saas) { s.backUpAll() }},
-	{"restore a tenant", 2, (*saas).restoreTenant},
-	{"restore all tenants", 1, (*saas).restoreTenants},
+	{"restore a tenant", 2, func(s *saas) { s.restoreArchive(s.selectTenant()) }},
+	{"restore all tenants", 1, func(s *saas) { s.restoreArchive(s.selectTenants()) }},
 	{"restore everything", 1, (*saas).restoreEverything},
-	{"rename a tenant", 2, (*saas).renameTenant},
-	{"rename all tenants", 1, (*saas).renameTenants},
+	{"interrupt a restore", 1, func(s *saas) { s.interruptRestore(s.selectEverything, s.selectEverything, s.selectTenants) }},
+	{"interrupt a copy", 1, func(s *saas) { s.interruptRestore(s.selectCopies) }},
+	{"rename a tenant", 1, (*saas).renameTenant},
+	{"copy a tenant", 2, (*saas).copyTenant},
+	{"move all tenants", 1, (*saas).moveTenants},
 	{"reverse a restore", 2, (*saas).reverseRestore},
 	{"restart", 1, (*saas).restart},
 }
@@ -63,6 +66,7 @@ const instanceText = `
 object.access = { GET = "public" }
 function setup(request) files.put("owner", request.owner) end
 function PUT(request) setup(request) end
+route("POST /count", function() state.set("writes", state.get("writes", 0) + 1, { ttl = 86400 }) end) -- a ttl keeps it out of the history
 function GET(_, call)
   return { release = release, owner = files.get("owner"), tenant = call.tenant, customer = call.customer, state = state.all() }
 end
@@ -130,7 +134,8 @@ type saas struct {
 	reversal *archive // saved by the latest restore
 }
 
-func runTenants(m *model) {
+// newSaaS creates the scripts and two tenants.
+func newSaaS(m *model) *saas {
 	s := &saas{model: m, contents: contents{map[string]data{}, map[string]int{}}, visitor: m.hostClient(), verified: map[string]bool{}}
 	for _, name := range scriptIDs {
 		s.objects[name] = newData()
@@ -138,6 +143,11 @@ func runTenants(m *model) {
 	}
 	s.createTenant("team:ada")
 	s.createTenant("team:adam")
+	return s
+}
+
+func runTenants(m *model) {
+	s := newSaaS(m)
 	s.equal("status of a visitor's write", s.visit(http.MethodPost, "team:ada", "/").Status/100, 4)
 	s.backUpAll()
 	for _, step := range shuffled(s.rand, tenantOperations) {

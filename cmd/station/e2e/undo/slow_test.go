@@ -38,6 +38,19 @@ func TestModelInCluster(t *testing.T) {
 	}
 }
 
+// TestRenameInCluster renames a tenant under concurrent writes on three stations.
+func TestRenameInCluster(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 3)
+	c.AwaitAllVoting(t)
+	m := newModel(t, testenv.Rand(t), c.Members[0].URL, "")
+	m.cluster = c
+	s := newSaaS(m)
+	for range testenv.Size(2, 20) {
+		s.renameTenant()
+	}
+}
+
 // failOver kills an object's home and waits for another station to take over.
 func failOver(t *testing.T, c *stationtest.Cluster, home *stationtest.Member, object string) {
 	home.Kill()
