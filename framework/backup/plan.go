@@ -131,6 +131,11 @@ func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, ex
 func (r *restore) selectItems(ctx context.Context) error {
 	r.items = slices.DeleteFunc(slices.Clone(r.backup.Objects), func(item Item) bool { return !r.Only.Has(item.ID) })
 	r.backup.Absent = slices.DeleteFunc(slices.Clone(r.backup.Absent), func(o id.Object) bool { return !r.Only.Has(o) || r.As != "" })
+	if r.backup.Migrations != nil && r.Only == "" {
+		if err := r.skipRetired(ctx); err != nil {
+			return err
+		}
+	}
 	r.Only = cmp.Or(r.Only, r.backup.Only)
 	if r.As != "" {
 		r.items = slices.DeleteFunc(r.items, func(item Item) bool { return !r.Only.Has(item.ID) })

@@ -185,12 +185,16 @@ func (r *restore) newTask() Task {
 		_, many := r.As.Stem()
 		t.Command, t.Scope = t.Command+" --as "+quoted(r.As), Scope{[]instance.Selector{r.As}, many}
 	}
-	if r.Source != "" {
-		t.Command += " --backup " + r.Source
-	} else {
-		t.Command += " --from FILE"
-	}
+	t.Command += " " + r.sourceFlag()
 	return t
+}
+
+// sourceFlag returns the flag of "station restore" that selects the backup.
+func (r *restore) sourceFlag() string {
+	if r.Source == "" {
+		return "--from FILE"
+	}
+	return "--backup " + r.Source
 }
 
 // quoted returns a selector as it is written in a shell.
@@ -234,17 +238,19 @@ func (r *restore) endTask(ctx context.Context) error {
 // acceptUnfinished deletes the records of the unfinished restores within a selection, and returns a sentence for each.
 func (m *Manager) acceptUnfinished(ctx context.Context, only instance.Selector) (accepted []string, err error) {
 	selects := func(t *Task) bool { return only == "" || t.Scope.Selectors != nil && scopeOf(only).covers(t.Scope) }
-	for _, t := range m.tasks() {
-		if !selects(&t) || m.Sources.Kernel.Restoring() { // a running restore is no loss
-			continue
-		}
+	selected := slices.DeleteFunc(m.tasks(), func(t Task) bool { return !selects(&t) })
+	if len(selected) == 0 {
+		return nil, nil
+	}
+	all, err := m.statuses(ctx)
+	if err != nil || anyChanging(all) { // a running restore is no loss
+		return nil, err
+	}
+	for _, t := range selected {
 		if err := m.abandonRename(ctx, &t); err != nil {
 			return nil, err
 		}
 		accepted = append(accepted, t.problem())
-	}
-	if accepted == nil {
-		return nil, nil
 	}
 	return accepted, m.updateTasks(ctx, selects)
 }

@@ -157,7 +157,7 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 	life := cmp.Or(owner.Life, retired.Life)
 	if retired.Successor != "" && !r.targets[retired.Successor] && !e.Remnant {
 		r.plan.Warnings = append(r.plan.Warnings, fmt.Sprintf("%s was renamed to %s, which this restore leaves as it is. "+
-			`To replace that one, run "station restore %[1]s --as %[2]s" with this backup.`, target, retired.Successor))
+			`To replace that one, run "station restore %[1]s --as %s %s".`, target, retired.Successor, r.sourceFlag()))
 	}
 	if life == "" && target != item.ID {
 		return r.Sources.Instances.CheckNoOutbox(ctx, target, owner.Settings)

@@ -23,9 +23,9 @@ type Backups interface {
 
 const (
 	maxTried = 1000 // instances on which a migration is tried
-	// slowdown is the measured ratio of an object's downtime to the time of its dry run, which saves nothing, records no history and does
-	// not wait for storage.
-	slowdown = 3
+	// slowdown is the typical ratio of an object's downtime to the time of its dry run, which saves nothing, records no history and does
+	// not wait for storage. It was measured with 100,000 small records in the default storage.
+	slowdown = 6
 )
 
 // dryRun tries the pending migrations of a plan that has no obstacle, and records the results in its steps.
