@@ -308,7 +308,7 @@ func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.O
 			return nil, err
 		}
 		if !r.targets[name] {
-			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "" && r.backup.Migrations == nil, r.Force)
+			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "" && !r.task.Scope.Sparse, r.Force)
 		}
 	}
 	return nil, nil

@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// A rename restores a backup of the frozen instance under the new name, and takes effect when it then deletes the original. A crash ends the
-// freeze, so the imported instances are fenced until that moment, and the originals from just before it.
+// A rename restores a backup of the frozen instance under the new name, and takes effect when it then deletes the original. A crash ends
+// the freeze, so the imported instances are fenced until that moment, and the originals from just before it.
 
 // prepareRename is prepare for a rename. It selects no items if an interrupted run has already moved the instance.
 func (r *restore) prepareRename(ctx context.Context) error {
@@ -66,10 +66,10 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 	case err != nil:
 		return false, err
 	case p == nil || p.Create == "" || !from.IsInstance() || strings.Contains(from.Name(), instance.Separator):
-		return false, errs.New(errs.Invalid, "bad_parameter", "Cannot rename %q. Only an instance whose script has a create function can be "+
-			`renamed, and not a mounted one. To copy an object, use "station restore --as".`, from)
+		return false, errs.New(errs.Invalid, "bad_parameter", "Cannot rename %q. Only an instance whose script has a create function "+
+			`can be renamed, and not a mounted one. To copy an object, use "station restore --as".`, from)
 	case to.Script() != from.Script() || strings.Contains(to.Name(), instance.Separator):
-		return false, errs.New(errs.Invalid, "bad_parameter", `The new ID must have the form "%s:NAME", without dots in NAME.`, from.Script())
+		return false, errs.New(errs.Invalid, "bad_parameter", `The new ID must have the form "%s:NAME", without dots.`, from.Script())
 	}
 	old, oldErr := r.ownerOf(ctx, from)
 	next, nextErr := r.ownerOf(ctx, to)

@@ -226,7 +226,8 @@ func (r *restore) reverses(t *Task) bool { return r.Source != "" && r.Source == 
 // endTask deletes the records of this restore and of those that it covers. If the backup was made during an unfinished restore, that
 // restore is unfinished again.
 func (r *restore) endTask(ctx context.Context) error {
-	inherited := slices.DeleteFunc(slices.Clone(r.backup.Unfinished), func(t Task) bool { return r.As != "" || !t.affects(r.Only, r.items) })
+	unrelated := func(t Task) bool { return r.As != "" || !t.affects(r.Only, r.items) }
+	inherited := slices.DeleteFunc(slices.Clone(r.backup.Unfinished), unrelated)
 	return r.updateTasks(ctx, func(t *Task) bool {
 		unread := slices.ContainsFunc(r.backup.Failed, func(f Failure) bool {
 			return !f.Lost && t.affects(instance.Selector(f.Name), []Item{{ID: id.Object(f.Name)}})

@@ -198,7 +198,8 @@ func (r *restore) surplus(ctx context.Context) (names []id.Object, err error) {
 		skipped[item.ID] = !r.targets[item.ID] && (r.As == "" || instance.IsOldID(item.ID))
 	}
 	mayHaveExisted := func(name id.Object) bool {
-		return skipped[name] || skipped[instance.OldID(name)] || slices.ContainsFunc(r.backup.Failed, func(f Failure) bool { return f.mayHide(name) })
+		return skipped[name] || skipped[instance.OldID(name)] ||
+			slices.ContainsFunc(r.backup.Failed, func(f Failure) bool { return f.mayHide(name) })
 	}
 	owners, err := r.unrestored(ctx)
 	if err != nil {

@@ -109,12 +109,12 @@ func (f *Forecast) notes() (notes []Note) {
 	if len(f.Large) == 0 {
 		return notes
 	}
-	estimate := "about"
+	estimate, downtime := "about", max(f.Downtime.Round(time.Second), time.Second)
 	if f.Partial {
 		estimate = "at least"
 	}
 	return append(notes, Note{Message: fmt.Sprintf("An undo may not be able to reverse the migration of %s, so that data is saved first "+
-		"and kept for 7 days. It will be unavailable for %s %s.", textutil.Some(f.Large), estimate, max(f.Downtime.Round(time.Second), time.Second))})
+		"and kept for 7 days. It will be unavailable for %s %s.", textutil.Some(f.Large), estimate, downtime)})
 }
 
 // describe calls add for each effect of the step.

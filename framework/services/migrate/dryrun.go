@@ -32,8 +32,8 @@ type Report struct {
 	SizeBefore int64 // of the state, in bytes
 	Unrecorded bool  // the draft keeps no history of a key that was changed
 
-	// Time and Size estimate the time that the script needs for all migrations, and the size of the state afterward in bytes. If the dry run
-	// stopped, its last migration is scaled by the share of the keys that it has listed. Partial means that some work is not accounted for.
+	// Time and Size estimate the time that the script needs for all migrations, and the size of the state afterward in bytes. If the dry
+	// run stopped, its last migration is scaled by the share of the keys that it has listed. Partial means that some work is missing.
 	Time    time.Duration
 	Size    int64
 	Partial bool
