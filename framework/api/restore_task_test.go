@@ -4,10 +4,12 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // interrupt stops a restore after the given number of objects, and returns the ID of the backup that it has saved.
@@ -109,6 +111,50 @@ func TestRenameDeletesLast(t *testing.T) {
 	}
 	s.do("POST", "/api/objects/team:ada/rename?to=team:ida", "")
 	s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "2")
+}
+
+// TestRenameStopsBeforeDeletion fails the step between the last import and the deletion, so that both names exist.
+func TestRenameStopsBeforeDeletion(t *testing.T) {
+	s := openTeam(t)
+	var failed atomic.Bool
+	s.parts.Instances.AwaitReplica = func(_ context.Context, name id.Object) error {
+		if name == "room:team.ada.b" && !failed.Swap(true) {
+			return errs.New(errs.Unavailable, "", "The replica is down.")
+		}
+		return nil
+	}
+	const rename = "/api/objects/team:ada/rename?to=team:ida"
+	if e := s.do("POST", rename, "").lastEvent(t); e.Error == nil {
+		t.Fatal("the rename has not stopped")
+	}
+	s.do("PUT", "/api/objects/team:ida/state?key=k", "1").wantError(t, 503, "restoring")
+	s.do("POST", "/objects/room:team.ada.a", "").want(t, 200, "2")
+	s.do("POST", rename, "")
+	s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "3")
+	s.wantUnfinished("after the rerun", false)
+}
+
+// TestAcceptedRenameKeepsSuccessor checks that a tenant that has moved is not mistaken for an import once its old name exists again.
+func TestAcceptedRenameKeepsSuccessor(t *testing.T) {
+	s := openTeam(t)
+	file := s.do("GET", "/api/backup/team:ada", "").body
+	s.interrupt("", backup.RestoreOptions{Only: "team:ada", As: "team:ida", Rename: true}, 3)
+	s.restore("replace=true", file)
+	s.do("POST", "/api/objects/team:ada/rename?to=team:ida", "").wantError(t, 409, "object_exists")
+	s.do("DELETE", "/api/losses", "").wantStatus(t, 200)
+	s.do("POST", "/objects/room:team.ida.a", "").want(t, 200, "2")
+}
+
+func TestRestoreKeepsUnreadInstances(t *testing.T) {
+	s := open(t, "c.lua", "object.instances = { max = 9 } "+backedUpCounter)
+	s.do("POST", "/objects/c:unread", "")
+	s.store.unexportable = "c:unread"
+	file := s.do("GET", "/api/backup", "").body
+	s.store.unexportable = ""
+	s.do("POST", "/objects/c:newer", "")
+	s.restore("replace=true", file)
+	s.do("POST", "/objects/c:unread", "").want(t, 200, "2")
+	s.do("POST", "/objects/c:newer", "").want(t, 200, "1")
 }
 
 func TestAbandonedRename(t *testing.T) {

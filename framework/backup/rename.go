@@ -11,6 +11,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -28,6 +29,11 @@ func (r *restore) prepareRename(ctx context.Context) error {
 	if moved, err := r.checkRename(ctx, from, to); moved || err != nil { // before the freeze, which would disturb the owner of a taken name
 		r.task, _ = r.earlierRun()
 		return err
+	}
+	if first, rerun := r.earlierRun(); rerun && !r.DryRun {
+		if err := r.abandonRename(ctx, &first); err != nil {
+			return err
+		}
 	}
 	objects, err := r.freezeWithMounts(ctx, from, to)
 	if err != nil {
@@ -81,7 +87,7 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 		return true, nil
 	case !old.exists:
 		return false, kernel.NotInService(from)
-	case next.exists && (!rerun || next.life != old.life):
+	case next.exists && !next.isImportOf(old):
 		return false, errs.New(errs.Conflict, "object_exists", "The object %q already exists. Choose another name.", to)
 	case next.life != "" && next.life != old.life:
 		return false, errs.New(errs.Conflict, "name_retired",
@@ -104,12 +110,19 @@ func (r *restore) checkRename(ctx context.Context, from, to id.Object) (moved bo
 type owner struct {
 	life   string // empty if the name is free
 	exists bool
+	fenced bool
+}
+
+// isImportOf reports whether o is what an interrupted rename has imported of another instance. It has never accepted a write.
+func (o owner) isImportOf(original owner) bool {
+	return o.fenced && original.exists && o.life == original.life
 }
 
 func (m *Manager) ownerOf(ctx context.Context, name id.Object) (owner, error) {
 	record, err := m.Sources.Instances.RecordOf(ctx, name)
 	if err != nil || record.Life != "" {
-		return owner{record.Life, true}, err
+		fence, unread := storage.FirstKey(ctx, m.Sources.Kernel.Directory.State, storage.StateQuery{Object: name, Prefix: keyspace.Fenced})
+		return owner{record.Life, true, fence.Key != ""}, cmp.Or(err, unread)
 	}
 	retired, err := m.Sources.Instances.Retirement(ctx, name)
 	return owner{life: retired.Life}, err
@@ -181,17 +194,17 @@ func (m *Manager) abandonRename(ctx context.Context, t *Task) error {
 	}
 	old, oldErr := m.ownerOf(ctx, t.From)
 	next, nextErr := m.ownerOf(ctx, t.To)
-	if err := cmp.Or(oldErr, nextErr); err != nil || next.exists && next != old {
+	if err := cmp.Or(oldErr, nextErr); err != nil || next.exists && !next.isImportOf(old) {
 		return err
 	}
 	copied, err := m.Sources.Instances.AwaitMounted(ctx, t.To)
-	if next.exists {
-		copied = append(copied, t.To)
-	}
 	for _, name := range copied {
 		err = cmp.Or(err, m.Sources.Instances.Erase(ctx, name))
 	}
-	return err
+	if err != nil || !next.exists {
+		return err
+	}
+	return m.Sources.Instances.Retire(ctx, t.To, t.From) // messages may be waiting for that name
 }
 
 // reopening describes how to reopen an instance.

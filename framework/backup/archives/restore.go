@@ -158,7 +158,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 		}
 	}
 	if e.restore.Moves != "" {
-		return done, m.code.Instances.Fence(ctx, e.object)
+		return done, m.code.Instances.Fence(ctx, e.object) // waits for a replica
 	}
 	m.code.Kernel.Thaw(e.object)
 	if err := m.code.Instances.Imported(ctx, e.object); err != nil || missing != nil {

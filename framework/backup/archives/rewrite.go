@@ -51,6 +51,7 @@ type rewriter struct {
 
 	to          *tar.Writer
 	state       [][]byte        // held back until the version list has been read
+	added       uint64          // the number of keys that the notes have added
 	first, last uint64          // the numbers of the oldest and the newest version in the archive
 	newest      storage.Version // after editing
 }
@@ -63,6 +64,9 @@ func newRewriter(e *validator) *rewriter {
 	if !e.object.IsInstance() {
 		w.copies = w.kept == e.restore.Head && w.kept > 0 && w.after != (archive.After{})
 		return w
+	}
+	if w.moves {
+		w.notes = append(w.notes, storage.StateChange{Key: keyspace.Fenced, Value: []byte("true"), Stamp: stamp})
 	}
 	w.dataOnly = e.restore.Head > 0
 	if w.dataOnly {
@@ -169,7 +173,7 @@ func (w *rewriter) copyVersions(content io.Reader) error {
 		editLines(w.state, text.StateColumns, editJob)
 	}
 	for _, note := range w.notes {
-		w.state = withNote(w.state, note)
+		w.addNote(note)
 	}
 	if err := w.writePart(statePart, w.state); err != nil {
 		return err
@@ -194,14 +198,20 @@ func (w *rewriter) copySource(h *tar.Header, content io.Reader) error {
 	return w.writePart(fmt.Sprintf(sourcePart, w.after.Head+1), lines)
 }
 
-// withNote inserts a note among the lines of the state, which are a header followed by the keys in order.
-func withNote(lines [][]byte, note storage.StateChange) [][]byte {
-	at := sort.Search(len(lines), func(i int) bool {
-		column, _, _ := bytes.Cut(lines[i], []byte("\t"))
+// addNote adds or replaces a line of the state, which is a header followed by the keys in order.
+func (w *rewriter) addNote(note storage.StateChange) {
+	at, found := sort.Find(len(w.state), func(i int) int {
+		if i == 0 {
+			return 1
+		}
+		column, _, _ := bytes.Cut(w.state[i], []byte("\t"))
 		key, _ := text.Parse(column)
-		return i > 0 && string(key) > note.Key
+		return strings.Compare(note.Key, string(key))
 	})
-	return slices.Insert(lines, at, text.Seal(text.AppendChange(nil, &note), 0))
+	if !found {
+		w.state, w.added = slices.Insert(w.state, at, nil), w.added+1
+	}
+	w.state[at] = text.Seal(text.AppendChange(nil, &note), 0)
 }
 
 // copyCounts corrects the numbers of keys and versions in the first or the last part.
@@ -214,7 +224,7 @@ func (w *rewriter) copyCounts(part string, content io.Reader) error {
 		n, ok := text.ParseNumber(cols[1])
 		switch name := string(cols[0]); {
 		case ok && name == "keys":
-			return fmt.Appendf(nil, "keys\t%d", n+uint64(len(w.notes)))
+			return fmt.Appendf(nil, "keys\t%d", n+w.added)
 		case ok && name == "versions" && w.copies:
 			return fmt.Appendf(nil, "versions\t%d", n+1)
 		case w.dataOnly && (name == "head" || name == "versions"):

@@ -85,8 +85,8 @@ func (m *Manager) CheckNoOutbox(ctx context.Context, tenant id.Object, s instanc
 	return err
 }
 
-// Renamed assigns a life and the new ID's tenant to an instance that was restored under that ID. If life is empty, it chooses one. earlier is
-// the retirement that the restore has replaced.
+// Renamed assigns a life and the new ID's tenant to an instance that was restored under that ID. earlier is the retirement that
+// the restore has replaced.
 func (m *Manager) Renamed(ctx context.Context, name id.Object, life string, earlier instance.Retirement) (err error) {
 	var owner instance.Record
 	tenant, mounted := name.Tenant()
