@@ -65,7 +65,7 @@ func (r *restore) freeze() {
 	})
 }
 
-// freezeWithMounts freezes objects and their mounted instances, unless this is a dry run. It returns all of them, and makes them the targets.
+// freezeWithMounts freezes objects and their mounted instances, unless this is a dry run. It returns all of them.
 func (r *restore) freezeWithMounts(ctx context.Context, objects ...id.Object) ([]id.Object, error) {
 	r.targets = map[id.Object]bool{}
 	add := func(more []id.Object) {
