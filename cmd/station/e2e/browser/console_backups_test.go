@@ -218,3 +218,29 @@ func TestConsoleDownloadsBackups(t *testing.T) {
 	download("Download a backup of the instances", "cart:a", "shop")
 	s.Shutdown()
 }
+
+// TestConsoleListsSavedBackups checks that the page names a folder that it cannot list, and the backup from before a migration.
+func TestConsoleListsSavedBackups(t *testing.T) {
+	t.Parallel()
+	s, work := launchBackups(t, "")
+	folder := filepath.Join(work, "data", "replaced")
+	if err := os.WriteFile(folder, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	o := newOperator(t, s.URL)
+	o.open("")
+	o.press("Backups")
+	o.waitForText("Cannot read the backups in")
+	o.checkPage()
+
+	if err := os.Remove(folder); err != nil {
+		t.Fatal(err)
+	}
+	stationtest.Shell(t, work, s.URL, `(station source cart; echo ' object.history, object.migrations = false, { "up" }`+
+		` function up() end') | station save cart -`)
+	o = newOperator(t, s.URL)
+	o.open("")
+	o.press("Backups")
+	o.waitForText("saved before a migration")
+	o.checkPage()
+}
