@@ -171,7 +171,7 @@ func TestTryDoesNotWaitForCalls(t *testing.T) {
 		<-p.requests
 		began := time.Now()
 		tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "c", Method: "GET"}})
-		if tried.Err != nil || time.Since(began) > 0 {
+		if tried.Err != nil || time.Since(began) >= time.Second { // Close polls, so the clock may advance by a few milliseconds
 			t.Errorf("the dry run returned %v after %v, want immediate success", tried.Err, time.Since(began))
 		}
 		p.responses <- "1"
