@@ -162,8 +162,10 @@ func (r *restore) checkOwner(ctx context.Context, item Item, target id.Object) e
 	if life == "" && target != item.ID {
 		return r.Sources.Instances.CheckNoOutbox(ctx, target, owner.Settings)
 	}
-	first, _ := r.earlierRun()
-	if life == "" || life == first.lifeOfCopy(target) || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
+	if life == "" || life == cmp.Or(e.Record.Life, e.Retired) || e.Remnant && r.backup.Replaced {
+		return nil
+	}
+	if first, rerun := r.earlierRun(); rerun && life == first.lifeOfCopy(target) {
 		return nil
 	}
 	return errs.New(errs.Conflict, "other_instance", "The name %q belongs to another tenant than the one in the backup, or is retired. "+

@@ -192,26 +192,23 @@ func (m *Manager) Retire(ctx context.Context, name, successor id.Object) error {
 }
 
 func (m *Manager) retire(ctx context.Context, name, successor id.Object) error {
-	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	return m.drop(ctx, name, "", func(tx kernel.Tx) {
 		if r, exists := tx.Instance(); exists && successor != "" {
 			retired := instance.Retire(r.Life)
 			retired.Successor = successor
 			tx.SetReserved(keyspace.Retired, retired.Value())
 		}
-		tx.DiscardMessages(func(id.Object) bool { return true })
-		tx.DeleteInstance()
-		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return m.awaitReplica(ctx, name)
 }
 
-// erase deletes an instance, and discards its messages to the selected objects.
 func (m *Manager) erase(ctx context.Context, name id.Object, among instance.Selector) error {
+	return m.drop(ctx, name, among, func(tx kernel.Tx) { m.releaseUnlessGranted(tx, name) })
+}
+
+// drop deletes an instance, and discards its messages to the selected objects. markName first records what becomes of the name.
+func (m *Manager) drop(ctx context.Context, name id.Object, among instance.Selector, markName func(kernel.Tx)) error {
 	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
-		m.releaseUnlessGranted(tx, name)
+		markName(tx)
 		tx.DiscardMessages(among.Has)
 		tx.DeleteInstance()
 		return nil
