@@ -308,7 +308,9 @@ func (r *restore) checkKeptInstances(ctx context.Context, item Item, target id.O
 			return nil, err
 		}
 		if !r.targets[name] {
-			return r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "" && !r.task.Scope.Sparse, r.Force)
+			steps, notes, err := r.Sources.CheckKeptInstances(ctx, target, script, r.Only != "" && !r.task.Scope.Sparse, r.Force)
+			r.steps = append(r.steps, steps...)
+			return notes, err
 		}
 	}
 	return nil, nil

@@ -3,7 +3,6 @@ package backup
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -150,9 +149,9 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 		return errs.New(errs.Conflict, "needs_discard", "Nothing was restored, because the current data could not be saved first. %s "+
 			"Fix that and try again, or pass --discard to restore anyway.", errs.From(err).Text())
 	case err != nil:
-		r.done.Warnings = []string{"The earlier data was not saved, so this restore cannot be reversed. " + errs.From(err).Text()}
+		r.warn("The earlier data was not saved, so this restore cannot be reversed. %s", errs.From(err).Text())
 	case lacks != nil:
-		r.done.Warnings = []string{fmt.Sprintf("Some of the earlier data was not saved, such as %s: %s", lacks.Name, lacks.Error)}
+		r.warn("Some of the earlier data was not saved, such as %s: %s", lacks.Name, lacks.Error)
 	}
 	return nil
 }

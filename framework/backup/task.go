@@ -216,7 +216,7 @@ func (r *restore) beginTask(ctx context.Context) error {
 	r.task.Station, r.task.Started, r.task.Saved = r.Station, time.Now(), r.done.Saved
 	if first, found := r.earlierRun(); found && !r.Rename {
 		r.task.Started, r.task.Saved = first.Started, first.Saved
-		r.done.Warnings = append(r.done.Warnings, "An earlier restore had not finished."+wayBack(first.Saved))
+		r.warn("An earlier restore had not finished.%s", wayBack(first.Saved))
 	}
 	return r.updateTasks(ctx, nil, r.task)
 }

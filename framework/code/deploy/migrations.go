@@ -64,50 +64,83 @@ func (m *Manager) largeObjects(ctx context.Context, s *sources.Step) ([]id.Objec
 	return m.Backups.Large(ctx, s.Object, policy != nil, m.undoLimit(s)/int64(len(s.NewMigrations)))
 }
 
-// tryMigrations dry-runs a step's migrations on this station's replica. For a script with instances, it starts with the large ones, adds up
-// the results of as many as the time limit allows, and stops at the first failure.
+// tryMigrations dry-runs a step's migrations on this station's replica, and adds up the results. The large objects and the others each get
+// the time limit, so that there is a sample of both. If the sample shows that size is no guide, the untried instances count as large.
 func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, large []id.Object, limit time.Duration) error {
-	s.Forecast = &sources.Forecast{Large: large}
-	objects, err := m.objectsToTry(ctx, s)
+	s.Forecast = &sources.Forecast{Large: slices.Clone(large)}
+	small, err := m.objectsExcept(ctx, s, large)
 	if err != nil {
 		return err
 	}
 	for i := range s.Migrations {
 		s.Migrations[i].Finished = true
 	}
-	began, problems := time.Now(), p.ProblemCount
-	for tried, object := range objects {
-		if tried == maxTried || time.Since(began) > limit {
-			s.Caveats = append(s.Caveats, fmt.Sprintf("The migrations were tried on only the first %d instances.", tried))
-			s.Forecast.Partial = s.Forecast.Partial || tried < len(large)
-			return nil
-		}
-		report, err := migrate.DryRun(ctx, m.Sources.Kernel, object, s.Script, limit)
-		if errs.Is(err, errs.NotFound) && object.IsInstance() { // deleted in the meantime
-			continue
-		} else if err != nil {
-			return err
-		}
-		p.addResults(s, object, report.Migrations)
-		m.addForecast(p, s, object, &report)
-		if p.ProblemCount > problems {
-			return nil
-		}
+	t := &sample{Manager: m, plan: p, step: s, limit: limit}
+	untriedLarge, err := t.try(ctx, large)
+	if err != nil {
+		return err
+	}
+	untried, err := t.try(ctx, small)
+	if err != nil {
+		return err
+	}
+	f := s.Forecast
+	f.Partial = f.Partial || len(untriedLarge) > 0
+	if len(untriedLarge)+len(untried) > 0 {
+		const format = "The migrations were tried on only some of the %d instances of %s."
+		f.Warnings = append(f.Warnings, fmt.Sprintf(format, len(large)+len(small), s.Object))
+	}
+	if len(s.NewMigrations) > 0 && (t.failed || t.unrecorded || len(f.Large) > len(large)) {
+		f.Large = append(f.Large, untried...)
 	}
 	return nil
 }
 
-// objectsToTry returns a step's own object, or its large instances followed by others, until there are more than maxTried.
-func (m *Manager) objectsToTry(ctx context.Context, s *sources.Step) ([]id.Object, error) {
-	if policy, err := s.Script.Instances(); policy == nil {
-		return []id.Object{s.Object}, err
-	}
-	objects := slices.Clone(s.Forecast.Large)
-	for name, err := range m.Sources.Inventory.Instances(ctx, instance.Prefix(s.Object)) {
-		if err != nil || len(objects) > maxTried {
-			return objects, err
+// sample dry-runs one step's migrations on some of its objects.
+type sample struct {
+	*Manager
+	plan  *Plan
+	step  *sources.Step
+	limit time.Duration
+
+	failed     bool // a check of the plan
+	unrecorded bool // see migrate.Report
+}
+
+// try adds the results of as many objects as the limits allow, and returns the others. It stops at the first failure.
+func (t *sample) try(ctx context.Context, objects []id.Object) (untried []id.Object, _ error) {
+	began, problems := time.Now(), t.plan.ProblemCount
+	for tried, object := range objects {
+		if t.failed || tried == maxTried || time.Since(began) > t.limit {
+			return objects[tried:], nil
 		}
-		if !slices.Contains(s.Forecast.Large, name) {
+		report, err := migrate.DryRun(ctx, t.Sources.Kernel, object, t.step.Script, t.limit)
+		if errs.Is(err, errs.NotFound) && object.IsInstance() { // deleted in the meantime
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		t.plan.addResults(t.step, object, report.Migrations)
+		t.addForecast(t.plan, t.step, object, &report)
+		t.failed, t.unrecorded = t.plan.ProblemCount > problems, t.unrecorded || report.Unrecorded
+	}
+	return nil, nil
+}
+
+// objectsExcept returns a step's own object, or else its instances, without the given ones.
+func (m *Manager) objectsExcept(ctx context.Context, s *sources.Step, except []id.Object) (objects []id.Object, _ error) {
+	policy, err := s.Script.Instances()
+	if err != nil || policy == nil && len(except) > 0 {
+		return nil, err
+	} else if policy == nil {
+		return []id.Object{s.Object}, nil
+	}
+	except = slices.Sorted(slices.Values(except))
+	for name, err := range m.Sources.Inventory.Instances(ctx, instance.Prefix(s.Object)) {
+		if err != nil {
+			return nil, err
+		}
+		if _, found := slices.BinarySearch(except, name); !found {
 			objects = append(objects, name)
 		}
 	}
@@ -134,11 +167,13 @@ func (p *Plan) addResults(s *sources.Step, object id.Object, results []migrate.R
 	}
 }
 
-// addForecast adds one object's dry run to s.Forecast. If the dry run stopped early, the migration may write any amount.
+// addForecast adds one object's dry run to s.Forecast. If the dry run stopped early, the migration may write any amount. So may the fix of
+// a migration that fails, which is no longer new by then.
 func (m *Manager) addForecast(p *Plan, s *sources.Step, object id.Object, r *migrate.Report) {
 	f := s.Forecast
 	f.Downtime, f.Partial = max(f.Downtime, slowdown*r.Time), f.Partial || r.Partial
-	irreversible := r.Stopped != "" || r.Unrecorded || r.UndoSize > m.undoLimit(s)
+	failed := slices.ContainsFunc(r.Migrations, func(result migrate.Result) bool { return result.Err != nil })
+	irreversible := r.Stopped != "" || failed || r.Unrecorded || r.UndoSize > m.undoLimit(s)
 	if irreversible && len(s.NewMigrations) > 0 && s.Version != 1 && !slices.Contains(f.Large, object) { // a new object has no data
 		f.Large = append(f.Large, object)
 	}
@@ -158,26 +193,32 @@ func (m *Manager) addForecast(p *Plan, s *sources.Step, object id.Object, r *mig
 }
 
 // SaveLarge implements sources.Options.SaveLarge. Without a plan's dry run, it makes a short one, whose failure does not stop the change.
-func (m *Manager) SaveLarge(ctx context.Context, s sources.Step) (string, error) {
+func (m *Manager) SaveLarge(ctx context.Context, s sources.Step) (notes []sources.Note, _ error) {
 	if exists, err := m.Sources.Inventory.Exists(ctx, s.Object); !exists || s.Forecast != nil && len(s.Migrations) == 0 {
-		return "", err
+		return nil, err
 	}
 	large, err := m.largeObjects(ctx, &s)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	switch {
 	case s.Forecast != nil:
 		large = slices.Compact(slices.Sorted(slices.Values(append(large, s.Forecast.Large...))))
 	case !slices.Contains(large, s.Object):
-		if err := m.tryMigrations(ctx, &Plan{}, &s, large, migration.MaxWait); err != nil {
-			return "", err
+		if err := m.tryMigrations(ctx, &Plan{request: Request{Force: true}}, &s, large, migration.MaxWait); err != nil {
+			return nil, err
 		}
 		large = s.Forecast.Large
+		for _, warning := range s.Forecast.Warnings {
+			notes = append(notes, sources.Note{Warning: true, Message: warning})
+		}
 	}
 	if len(large) == 0 {
-		return "", nil
+		return notes, nil
 	}
 	wayBack, err := m.Backups.SaveMigrating(ctx, s.Object, large, s.NewMigrations)
-	return fmt.Sprintf("Saved %s first. %s", textutil.Some(large), wayBack), err
+	if err != nil {
+		return nil, err
+	}
+	return append(notes, sources.Note{Message: fmt.Sprintf("Saved %s first. %s", textutil.Some(large), wayBack)}), nil
 }

@@ -35,10 +35,12 @@ func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, discard b
 		case err != nil:
 			thaw()
 			return nil, errs.New(errs.Source, "needs_discard", "%s: the code was not changed, because the data could not be saved before "+
-				"its migration. %s Fix that and try again, or deploy or save with --discard.", s.Path, errs.From(err).Text())
-		case saved != "":
-			o.Log.Info("saved data before its migration", "object", s.Object, "details", saved)
-			plan[i].saved = []Note{{Message: saved}}
+				"its migration. %s Fix that and try again, or deploy, save or restore with --discard.", s.Path, errs.From(err).Text())
+		case len(saved) > 0:
+			for _, n := range saved {
+				o.Log.Info("prepared a migration", "object", s.Object, "details", n.Message)
+			}
+			plan[i].saved = saved
 		}
 	}
 	return thaw, nil

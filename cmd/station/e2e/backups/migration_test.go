@@ -59,6 +59,7 @@ func (s site) goBack(selection string, to time.Time) {
 }
 
 // checkTenantMigration reverses a bad migration of one large and many small tenants, through another station than the one that saved them.
+// The migration arrives in a deployment, and then in a restore of the script.
 func checkTenantMigration(t *testing.T, c *stationtest.Cluster) {
 	const source = `object.instances = { max = 99, create = "open" } object.mounts = { ["/rooms"] = "room" } function open() end` + orders
 	const each = "for n in $(seq 12); do %s; done"
@@ -69,14 +70,25 @@ func checkTenantMigration(t *testing.T, c *stationtest.Cluster) {
 	s.run(fmt.Sprintf(each, "station create team:t$n; station run team:t$n POST count=3; station run team:t$n POST /rooms/a count=2"))
 	s.run(fmt.Sprintf(each, "station run team:t1 POST count=500"))
 	dump := fmt.Sprintf(each, "station state ls team:t$n -n 0 -o csv; station state ls room:team.t$n.a -o csv")
-	want, before := s.run(dump), time.Now()
+	want := s.run(dump)
 
-	if out := s.deploy("team", source+badMigration); !strings.Contains(out, "Saved team:t1 first.") {
-		t.Fatalf("the deployment did not save just the large tenant:\n%s", out)
-	}
-	other.goBack("'team:*'", before)
-	if s.run(dump) != want {
-		t.Fatal("the data differs from that before the migration")
+	for _, change := range []func() string{
+		func() string {
+			return s.deploy("team", source+badMigration) + s.run("station backup create team --to bad.tar")
+		},
+		func() string { return s.run("station restore team --from bad.tar --yes") },
+	} {
+		before := time.Now()
+		if out := change(); !strings.Contains(out, "Saved team:t1 first.") {
+			t.Fatalf("the change did not save just the large tenant:\n%s", out)
+		}
+		testenv.Until(t, "the large tenant has migrated", func() bool {
+			return c.Request(http.MethodPost, c.Members[0], "/objects/team:t1?count=0", "").Status/100 == 2
+		})
+		other.goBack("'team:*'", before)
+		if s.run(dump) != want {
+			t.Fatal("the data differs from that before the migration")
+		}
 	}
 	for _, m := range c.Members {
 		testenv.Until(t, m.ID+" has the first version", func() bool {
