@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -34,8 +35,13 @@ func (s Scope) has(only instance.Selector) bool {
 }
 
 func (s Scope) covers(other Scope) bool {
-	lacks := func(only instance.Selector) bool { return !s.has(only) }
-	return (other.Sparse || !s.Sparse) && !slices.ContainsFunc(other.Selectors, lacks)
+	lacks := func(only instance.Selector) bool {
+		if _, many := only.Stem(); s.Sparse && !other.Sparse {
+			return many || !slices.Contains(s.Selectors, only)
+		}
+		return !s.has(only)
+	}
+	return !slices.ContainsFunc(other.Selectors, lacks)
 }
 
 func scopeOf(selectors ...instance.Selector) Scope { return Scope{Selectors: selectors} }
@@ -63,8 +69,9 @@ type Task struct {
 	Command string     `json:"command"`         // finishes the restore
 	Backup  time.Time  `json:"backup,omitzero"` // the time of its backup; zero for a rename
 	Scope   Scope      `json:"scope"`
-	Source  string     `json:"source,omitzero"` // see RestoreOptions
-	Saved   string     `json:"saved,omitzero"`  // see Restored
+	Source  string     `json:"source,omitzero"`   // see RestoreOptions
+	Saved   string     `json:"saved,omitzero"`    // see Restored
+	WayBack string     `json:"way_back,omitzero"` // if set, replaces the advice to restore Saved
 	Station id.Station `json:"station"`
 	Started time.Time  `json:"started"`
 
@@ -107,8 +114,10 @@ func (t *Task) advice() string {
 	if t.From != "" { // the instance is whole under one of its names, and the saved backup would discard its later writes
 		return advice
 	}
-	return advice + wayBack(t.Saved)
+	return advice + t.wayBack()
 }
+
+func (t *Task) wayBack() string { return cmp.Or(t.WayBack, wayBack(t.Saved)) }
 
 // affects reports whether the task may have changed a selection, which has the given objects.
 func (t *Task) affects(only instance.Selector, items []Item) bool {
@@ -213,10 +222,13 @@ func (r *restore) earlierRun() (Task, bool) {
 
 // beginTask records the restore. A rerun has saved a mix of old and restored data, so the record keeps the first run's reversal.
 func (r *restore) beginTask(ctx context.Context) error {
-	r.task.Station, r.task.Started, r.task.Saved = r.Station, time.Now(), r.done.Saved
+	r.task.Station, r.task.Started, r.task.Saved = r.Station, time.Now(), cmp.Or(r.task.Saved, r.done.Saved)
 	if first, found := r.earlierRun(); found && !r.Rename {
-		r.task.Started, r.task.Saved = first.Started, first.Saved
-		r.warn("An earlier restore had not finished.%s", wayBack(first.Saved))
+		r.task.Started, r.task.Saved, r.task.WayBack = first.Started, first.Saved, first.WayBack
+		r.warn("An earlier restore had not finished.%s", first.wayBack())
+	}
+	if r.task.WayBack != "" { // a warning has the commands instead
+		r.done.Saved = ""
 	}
 	return r.updateTasks(ctx, nil, r.task)
 }
