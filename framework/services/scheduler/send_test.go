@@ -98,7 +98,8 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	}
 	t.Cleanup(stop)
 	return fixture{d, scheduler.Queue{Kernel: d}, served, store, s, func(method string) string {
-		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method})
+		deadline := time.Now().Add(limits.MaxTime) // with the race detector, the jobs ahead of it can exceed the usual time limit
+		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method, Deadline: deadline})
 		if err != nil {
 			t.Fatal(err)
 		}
