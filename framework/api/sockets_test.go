@@ -1,7 +1,6 @@
 package api
 
 import (
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -10,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/model/events"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 	"github.com/dbbasic/station/sdk/transport"
 )
 
@@ -106,19 +106,12 @@ func TestStreamDropsItsCall(t *testing.T) {
 	const streams = 50
 	s := open(t, "room.lua", socketScript)
 	url := "/objects/room?" + strings.Repeat("&a", maxFields)
-	liveHeap := func() int64 {
-		runtime.GC()
-		runtime.GC() // empties the pools
-		var stats runtime.MemStats
-		runtime.ReadMemStats(&stats)
-		return int64(stats.HeapAlloc)
-	}
 	s.follow(t, url).want(event{name: "start", data: "null"})
-	before := liveHeap()
+	before := testenv.LiveHeap()
 	for range streams {
 		s.follow(t, url).want(event{name: "start", data: "null"})
 	}
-	if each := (liveHeap() - before) / streams; each > 8*int64(len(url)) {
+	if each := (testenv.LiveHeap() - before) / streams; each > 8*len(url) {
 		t.Errorf("a stream holds %d bytes for a URL of %d", each, len(url))
 	}
 }

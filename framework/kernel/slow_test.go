@@ -43,11 +43,11 @@ func TestWeightMatchesHeap(t *testing.T) {
 				_, counted = s.Warm(numbered(0))
 				return counted > 0 && s.Inflight(numbered(objects-1)) == 0
 			})
-			warm := heap()
+			warm := testenv.LiveHeap()
 			for i := range objects {
 				s.Cool(numbered(i))
 			}
-			took := warm - heap()
+			took := warm - testenv.LiveHeap()
 			t.Logf("%d bytes per object, estimated as %d", took/objects, counted/objects)
 			if counted < took/2 || counted > 3*took {
 				t.Errorf("%d bytes are estimated as %d", took, counted)
@@ -71,7 +71,7 @@ func TestManyObjectsStayWithinBudget(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	before := heap()
+	before := testenv.LiveHeap()
 	for i := range objects { // reads add nothing to the store
 		if r, err := s.call(numbered(i), "GET"); err != nil || len(r.Body) != 105 {
 			t.Fatalf("object %d: %q, %v", i, r.Body, err)
@@ -84,7 +84,7 @@ func TestManyObjectsStayWithinBudget(t *testing.T) {
 	if warm, _ := s.Warm(numbered(objects - 1)); !warm {
 		t.Error("the last object is cold")
 	}
-	if grown := heap() - before; grown > 2*budget {
+	if grown := testenv.LiveHeap() - before; grown > 2*budget {
 		t.Errorf("the heap grew by %d bytes under a budget of %d", grown, budget)
 	}
 }
@@ -97,7 +97,7 @@ func TestWarmObjectsAreSmall(t *testing.T) {
 	limits.Warm = 1 << 40
 	s := newStation(t, limits, nil)
 	p := compile(t, `function POST() return { count = state.incr("count") } end`)
-	before := heap()
+	before := testenv.LiveHeap()
 	for i := range objects {
 		s.Serve(numbered(i), kernel.Source{Version: 1, Program: p})
 		if _, err := s.call(numbered(i), "POST"); err != nil {
@@ -105,7 +105,7 @@ func TestWarmObjectsAreSmall(t *testing.T) {
 		}
 	}
 	testenv.Until(t, "the last object is idle", func() bool { return !s.Busy(numbered(objects - 1)) })
-	each := (heap() - before) / objects // includes the test's storage
+	each := (testenv.LiveHeap() - before) / objects // includes the test's storage
 	warm, counted := s.Warm(numbered(0))
 	t.Logf("a warm object takes %d bytes, and counts as %d", each, counted/objects)
 	if !warm || each > limit || counted/objects < each*3/4 || counted/objects > each*5/4 {

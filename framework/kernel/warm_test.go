@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,15 +24,6 @@ import (
 const smallObject = 64 << 10
 
 func numbered(i int) id.Object { return id.Object(fmt.Sprintf("o%05d", i)) }
-
-// heap returns the size of the live heap in bytes.
-func heap() int {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC() // frees memory that finalizers and pools were holding
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
-}
 
 // TestDurableCommitsAreReleased checks that a commit's data is released from memory once the commit is durable.
 func TestDurableCommitsAreReleased(t *testing.T) {

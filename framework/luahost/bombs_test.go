@@ -18,7 +18,7 @@ import (
 // bombCeiling is four times a VM's memory budget.
 const bombCeiling = 4 * 32 << 20
 
-// heapWithGarbage returns an upper bound for inUse without running the collector.
+// heapWithGarbage returns an upper bound for testenv.LiveHeap without running the collector.
 func heapWithGarbage() int64 {
 	sample := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(sample)
@@ -31,15 +31,15 @@ func peak(t *testing.T, o *fakeObject, body string) (more int64, r model.Result,
 	t.Helper()
 	vm := loadWith(t, "function GET(request, call) "+body+"\nend", longTimeLimits())
 	defer vm.Close()
-	before := inUse()
+	before := int64(testenv.LiveHeap())
 	req := request("GET")
 	req.Yield = func() {
 		if heapWithGarbage()-before > bombCeiling {
-			more = max(more, inUse()-before)
+			more = max(more, int64(testenv.LiveHeap())-before)
 		}
 	}
 	r, failed := vm.Call(t.Context(), o, req)
-	more = max(more, inUse()-before)
+	more = max(more, int64(testenv.LiveHeap())-before)
 	runtime.KeepAlive(vm)
 	return more, r, errs.From(failed)
 }

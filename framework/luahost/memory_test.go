@@ -1,20 +1,10 @@
 package luahost
 
 import (
-	"runtime"
 	"runtime/metrics"
 	"strings"
 	"time"
 )
-
-// inUse returns the size of the process's live heap in bytes.
-func inUse() int64 {
-	runtime.GC() // it takes two collections to free the contents of a sync.Pool
-	runtime.GC()
-	var s runtime.MemStats
-	runtime.ReadMemStats(&s)
-	return int64(s.HeapAlloc)
-}
 
 // longTimeLimits returns the default limits with a long time limit, so that a slow machine still hits the memory limit first.
 func longTimeLimits() Limits {

@@ -4,6 +4,8 @@ import (
 	"os"
 	"runtime"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestProgramsAreSmall checks the size of a compiled program, because a station keeps a compiled program in memory for every object.
@@ -12,20 +14,14 @@ func TestProgramsAreSmall(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	heap := func() int {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	var programs [500]*Program
-	before := heap()
+	before := testenv.LiveHeap()
 	for i := range programs {
 		if programs[i], err = Compile(source); err != nil {
 			t.Fatal(err)
 		}
 	}
-	each := (heap() - before) / len(programs)
+	each := (testenv.LiveHeap() - before) / len(programs)
 	runtime.KeepAlive(&programs)
 	t.Logf("%d bytes for %d bytes of source", each, len(source))
 	if each > 16<<10 {

@@ -17,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // checkForgotten checks that a removed object has left no trace. Its files folder may hold uploads that were never committed.
@@ -186,13 +187,6 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-func heapSize() int64 {
-	var stats runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&stats)
-	return int64(stats.HeapAlloc)
-}
-
 // BenchmarkInstances creates, updates, reopens and removes 20,000 instances with one key each. It reports the CPU time per instance,
 // including flushes and checkpoints.
 func BenchmarkInstances(b *testing.B) {
@@ -229,15 +223,15 @@ func BenchmarkInstances(b *testing.B) {
 		phase("µs/write", func(name id.Object) storage.Commit { return smallCommit(name, 2) })
 		noError(b, s.Close(b.Context()))
 		s = nil
-		empty, began := heapSize(), cpuTime(b)
+		empty, began := testenv.LiveHeap(), cpuTime(b)
 		s = open()
 		b.ReportMetric(float64((cpuTime(b) - began).Milliseconds()), "ms/start")
-		b.ReportMetric(float64(heapSize()-empty)/n, "B/instance")
+		b.ReportMetric(float64(testenv.LiveHeap()-empty)/n, "B/instance")
 		for len(s.queues.unchecked.list) > 0 { // background work that belongs to the startup
 			s.checkLogs()
 		}
 		phase("µs/remove", func(name id.Object) storage.Commit { return removal(s, name) })
-		b.ReportMetric(float64(heapSize()-empty)/n, "B/removed")
+		b.ReportMetric(float64(testenv.LiveHeap()-empty)/n, "B/removed")
 		noError(b, s.Close(b.Context()))
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -59,22 +58,15 @@ func TestCrashWhileTrimming(t *testing.T) {
 	}
 }
 
-func liveHeap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 // TestLargeReadsStream pauses a load and an export halfway through and checks that neither holds the state in memory or blocks commits and
 // flushes.
 func TestLargeReadsStream(t *testing.T) {
 	const keys = 16 << 10
 	s := newFolder(t).open()
 	largeObject(t, s, keys)
-	before, sequence := liveHeap(), uint64(1)
+	before, sequence := testenv.LiveHeap(), uint64(1)
 	halfway := func(what string) {
-		if grown := liveHeap() - before; grown > 4<<20 {
+		if grown := testenv.LiveHeap() - before; grown > 4<<20 {
 			t.Errorf("halfway through %s of 16 MiB, the heap has grown by %d bytes", what, grown)
 		}
 		sequence++

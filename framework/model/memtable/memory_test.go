@@ -6,14 +6,8 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
-
-func liveHeap() int {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
-}
 
 // TestLoadedStateIsCompact checks the memory overhead of a loaded state beyond its keys and values.
 func TestLoadedStateIsCompact(t *testing.T) {
@@ -22,9 +16,9 @@ func TestLoadedStateIsCompact(t *testing.T) {
 	for i := range rows {
 		stored.State = append(stored.State, storage.StateChange{Key: fmt.Sprintf("k%07d", i), Value: []byte("1")})
 	}
-	before := liveHeap()
+	before := testenv.LiveHeap()
 	s := NewState(&stored)
-	if perRow := (liveHeap() - before) / rows; perRow > 80 || s.Len() != rows {
+	if perRow := (testenv.LiveHeap() - before) / rows; perRow > 80 || s.Len() != rows {
 		t.Errorf("%d rows take %d bytes each, want %d rows of at most 80 bytes", s.Len(), perRow, rows)
 	}
 	runtime.KeepAlive(stored)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -296,22 +295,16 @@ func TestBudgetEndsQuery(t *testing.T) {
 // TestSizeIsBounded checks that queries on many different fields cannot grow the cache indefinitely, and that Size reports the
 // memory that the cache really uses.
 func TestSizeIsBounded(t *testing.T) {
-	heap := func() int {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	all := invoices(10_000)
 	var cache Cache
-	before := heap()
+	before := testenv.LiveHeap()
 	for i := range 40 {
 		f := mustFilter(t, "", "1", "note", fmt.Sprint("other", i))
 		if _, err := cache.Rows("", 0, sourceOf(all)).Count(f, "total", unlimited); err != nil {
 			t.Fatal(err)
 		}
 	}
-	used, reported := heap()-before, cache.Size()
+	used, reported := testenv.LiveHeap()-before, cache.Size()
 	if reported > 250*len(all) || used > reported*3/2 || used < reported*2/3 {
 		t.Errorf("the cache of %d rows uses %d bytes and reports %d", len(all), used, reported)
 	}

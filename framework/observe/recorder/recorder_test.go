@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // add records a call that ended with status.
@@ -183,14 +184,8 @@ func TestReplayHappensOnce(t *testing.T) {
 
 // TestMemoryIsBounded measures the memory used by calls to 100,000 objects, including failed calls with large bodies.
 func TestMemoryIsBounded(t *testing.T) {
-	heap := func() int {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	lists := make([]recorder.List, 100_000)
-	before := heap()
+	before := testenv.LiveHeap()
 	c := recorder.New(recorder.DefaultLimit)
 	for i := range 3 * len(lists) {
 		call := model.Call{
@@ -207,7 +202,7 @@ func TestMemoryIsBounded(t *testing.T) {
 		}
 		add(c, &lists[i%len(lists)], status, call)
 	}
-	took := heap() - before
+	took := testenv.LiveHeap() - before
 	if took > recorder.DefaultLimit || took < recorder.DefaultLimit*3/4 {
 		t.Errorf("the calls use %d MiB, want up to %d", took>>20, recorder.DefaultLimit>>20)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestLimit calls up to 200,000 objects per minute. The total must stay exact, the per-object counts must be complete from
@@ -19,7 +20,7 @@ func TestLimit(t *testing.T) {
 	for i := range names {
 		names[i] = id.Object(fmt.Sprintf("shop_customers_%d", i))
 	}
-	before := heap()
+	before := testenv.LiveHeap()
 	f := stats.New()
 	all := uint64(0)
 	minute := 0
@@ -29,7 +30,7 @@ func TestLimit(t *testing.T) {
 			f.Count(name, 1, name == names[77], time.Millisecond, at(minute))
 			all += 2
 		}
-		size := heap() - before
+		size := testenv.LiveHeap() - before
 		t.Logf("%d objects in a minute: %d KiB", objects, size>>10)
 		if size > stats.Limit {
 			t.Errorf("after minute %d with %d objects, the stats use %d bytes", minute, objects, size)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
-	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -157,14 +156,6 @@ func TestQuantile(t *testing.T) {
 	if times.Quantile(0.95).Round(time.Second) != 34*time.Second || times.Quantile(0.5) > time.Millisecond {
 		t.Errorf("an hour counts as %v and a negative duration as %v, want 34s and about 0", times.Quantile(0.95), times.Quantile(0.5))
 	}
-}
-
-func heap() int {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
 }
 
 // TestClock checks that a call from the previous minute is counted in the current one, and that setting the clock back further

@@ -2,7 +2,6 @@ package engine_test
 
 import (
 	"math"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -39,14 +38,6 @@ func call(t *testing.T, vm *luahost.VM) {
 	if _, err := vm.Call(t.Context(), unusedObject{}, model.Request{Call: model.Call{Method: "GET"}}); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// inUse returns the size of the process's live heap in bytes.
-func inUse() int64 {
-	runtime.GC()
-	var s runtime.MemStats
-	runtime.ReadMemStats(&s)
-	return int64(s.HeapAlloc)
 }
 
 // TestCharges checks that each kind of allocation is charged, on top of the fixed charge per instruction.

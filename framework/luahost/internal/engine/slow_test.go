@@ -5,6 +5,8 @@ package engine_test
 import (
 	"runtime"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestAccount compares three measurements of the memory that a call retains. The bytes charged must be at least the size that
@@ -32,11 +34,11 @@ func TestAccount(t *testing.T) {
 		"decoded":        "kept[1] = json.decode('[' .. ('{\"a\":1.5,\"b\":[1,2,3]},'):rep(3000) .. '1]')",
 	} {
 		vm := load(t, "local kept = {} function GET() "+body+" end function HEAD() return kept end")
-		found, before := vm.Measure(), inUse()
+		found, before := vm.Measure(), testenv.LiveHeap()
 		vm.Forget()
 		call(t, vm)
 		charged, _ := vm.Charged()
-		took := inUse() - before
+		took := int64(testenv.LiveHeap() - before)
 		found = vm.Measure() - found
 		runtime.KeepAlive(vm)
 		if charged < found*9/10 {
