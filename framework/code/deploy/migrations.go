@@ -15,10 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Backups saves objects before their migration; see backup.Manager.
+// Backups finds the objects that must be saved before their migration; see backup.Manager.
 type Backups interface {
 	Large(ctx context.Context, script id.Object, instances bool, limit int64) ([]id.Object, error)
-	SaveMigrating(ctx context.Context, script id.Object, objects []id.Object, migrations []string) (wayBack string, err error)
 }
 
 const (
@@ -37,7 +36,7 @@ func (m *Manager) dryRun(ctx context.Context, p *Plan) error {
 			continue
 		}
 		large, err := m.largeObjects(ctx, s)
-		if err != nil { // SaveLarge decides whether that stops the change
+		if err != nil { // SaveBeforeMigrations decides whether that stops the change
 			s.Caveats = append(s.Caveats, errs.From(err).Text())
 		}
 		if err := m.tryMigrations(ctx, p, s, large, migration.DryRunTime); err != nil {
@@ -192,33 +191,26 @@ func (m *Manager) addForecast(p *Plan, s *sources.Step, object id.Object, r *mig
 	}
 }
 
-// SaveLarge implements sources.Options.SaveLarge. Without a plan's dry run, it makes a short one, whose failure does not stop the change.
-func (m *Manager) SaveLarge(ctx context.Context, s sources.Step) (notes []sources.Note, _ error) {
+// FindLarge implements sources.Options.FindLarge. Without a plan's dry run, it makes a short one, whose failure does not stop the change.
+func (m *Manager) FindLarge(ctx context.Context, s sources.Step) (_ []id.Object, notes []sources.Note, _ error) {
 	if exists, err := m.Sources.Inventory.Exists(ctx, s.Object); !exists || s.Forecast != nil && len(s.Migrations) == 0 {
-		return nil, err
+		return nil, nil, err
 	}
 	large, err := m.largeObjects(ctx, &s)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	switch {
 	case s.Forecast != nil:
 		large = slices.Compact(slices.Sorted(slices.Values(append(large, s.Forecast.Large...))))
 	case !slices.Contains(large, s.Object):
 		if err := m.tryMigrations(ctx, &Plan{request: Request{Force: true}}, &s, large, migration.MaxWait); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		large = s.Forecast.Large
 		for _, warning := range s.Forecast.Warnings {
 			notes = append(notes, sources.Note{Warning: true, Message: warning})
 		}
 	}
-	if len(large) == 0 {
-		return notes, nil
-	}
-	wayBack, err := m.Backups.SaveMigrating(ctx, s.Object, large, s.NewMigrations)
-	if err != nil {
-		return nil, err
-	}
-	return append(notes, sources.Note{Message: fmt.Sprintf("Saved %s first. %s", textutil.Some(large), wayBack)}), nil
+	return large, notes, nil
 }

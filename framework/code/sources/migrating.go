@@ -4,13 +4,18 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
-// SaveBeforeMigrations calls Options.SaveLarge for each step of a checked plan that adds migrations, while the objects still have their old
+// SaveFunc saves some objects of a step's script, and keeps them frozen until ctx is done. It returns advice that names the backup.
+type SaveFunc func(ctx context.Context, s Step, objects []id.Object) (wayBack string, err error)
+
+// SaveBeforeMigrations saves the large objects of each step of a checked plan that adds migrations, while the objects still have their old
 // code. The saved objects refuse writes until the caller, which stores the versions next, calls thaw. Unless discard is set, a failure
 // results in errs.Source, or in errs.Busy if it is temporary.
-func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, discard bool) (thaw func(), err error) {
+func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, save SaveFunc, discard bool) (thaw func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	thaw = func() {
 		for _, s := range plan {
@@ -21,10 +26,10 @@ func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, discard b
 		cancel()
 	}
 	for i, s := range plan {
-		if len(s.NewMigrations) == 0 || o.SaveLarge == nil {
+		if len(s.NewMigrations) == 0 || o.FindLarge == nil {
 			continue
 		}
-		switch saved, err := o.SaveLarge(ctx, s); {
+		switch saved, err := o.saveStep(ctx, s, save); {
 		case err != nil && discard:
 			o.Log.Warn("migrating data that could not be saved first", "object", s.Object, "error", err)
 			const format = "The data of %s was not saved, so its migration may be irreversible. %s"
@@ -44,6 +49,18 @@ func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, discard b
 		}
 	}
 	return thaw, nil
+}
+
+func (o *Manager) saveStep(ctx context.Context, s Step, save SaveFunc) ([]Note, error) {
+	large, notes, err := o.FindLarge(ctx, s)
+	if err != nil || len(large) == 0 {
+		return notes, err
+	}
+	wayBack, err := save(ctx, s, large)
+	if err != nil {
+		return nil, err
+	}
+	return append(notes, Note{Message: fmt.Sprintf("Saved %s first. %s", textutil.Some(large), wayBack)}), nil
 }
 
 // Saves describes what SaveBeforeMigrations has done.
