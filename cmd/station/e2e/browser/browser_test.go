@@ -110,10 +110,19 @@ func newTab(t *testing.T, ctx context.Context, actions ...chromedp.Action[chrome
 		opened = slices.DeleteFunc(tabs(), func(id target.ID) bool { return slices.Contains(before, id) })
 		return len(opened) > 0
 	})
-	ctx, cancel := chromedp.NewContext(ctx, chromedp.WithTargetID(opened[0]))
-	t.Cleanup(cancel)
-	do(t, ctx) // the context of the first call determines the tab's lifetime
-	return ctx
+	// Attaching evaluates a script, which fails if the tab navigates meanwhile, and leaves the context unusable.
+	var tab context.Context
+	testenv.Until(t, "the new tab is attached", func() bool {
+		var cancel context.CancelFunc
+		tab, cancel = chromedp.NewContext(ctx, chromedp.WithTargetID(opened[0]))
+		t.Cleanup(cancel)       // closes the tab, even after a failure
+		err := chromedp.Do(tab) // the context of the first call determines the tab's lifetime
+		if err != nil {
+			t.Logf("attaching to the new tab: %v", err)
+		}
+		return err == nil
+	})
+	return tab
 }
 
 // waitForElementText waits until the page has loaded and an element has the given text. The page may navigate in the meantime.
