@@ -8,11 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
-	"github.com/dbbasic/station/framework/access/token"
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/internal/perclient"
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/framework/model/query"
@@ -64,30 +61,17 @@ func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn
 	defer cancel()
 	q.budget = func(int) error { return ctx.Err() }
 	caller, _ := x.req.actor()
-	return queryError(x.queries.run(ctx, caller, func() error { return fn(q) }))
-}
-
-// querySlots limits the number of concurrent queries. Each query must get one of its caller's slots before it waits for a shared slot, so a
-// caller with many queries does not delay other callers.
-type querySlots struct {
-	all     *semaphore.Weighted
-	callers perclient.Table[string, *semaphore.Weighted] // by name
-}
-
-func newQuerySlots() *querySlots {
-	callers := perclient.New[string](token.MaxTokens+1, func() *semaphore.Weighted { return semaphore.NewWeighted(queriesPerToken) })
-	return &querySlots{all: semaphore.NewWeighted(maxQueries), callers: callers}
-}
-
-// run waits for a slot and calls fn. It returns the error from fn, or the context's error if ctx ends first.
-func (s *querySlots) run(ctx context.Context, caller string, fn func() error) error {
-	for _, slots := range []*semaphore.Weighted{s.callers.Of(caller), s.all} {
-		if err := slots.Acquire(ctx, 1); err != nil {
-			return err
-		}
-		defer slots.Release(1)
+	release, ok := x.queries.Acquire(ctx, queryShares(caller)...)
+	if !ok {
+		return queryError(ctx.Err())
 	}
-	return fn()
+	defer release()
+	return queryError(fn(q))
+}
+
+// queryShares returns the limits on a caller's concurrent queries.
+func queryShares(caller string) []fairqueue.Share {
+	return []fairqueue.Share{{Key: caller, Limit: queriesPerToken}, {Limit: maxQueries}}
 }
 
 // queryError converts an error from package query to an API error. It returns nil if err is nil.

@@ -116,7 +116,9 @@ func TestQueryResponseIsBounded(t *testing.T) {
 func TestRunningQuery(t *testing.T) {
 	s := withRows(t, invoices...)
 	x := bound[stateHandler](s.Handler.(*frontend), httptest.NewRequest("GET", "/", nil))
-	must(t, x.queries.all.Acquire(t.Context(), maxQueries-1))
+	for i := range maxQueries - 1 {
+		x.queries.Acquire(t.Context(), queryShares(fmt.Sprint(i))...)
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	err := x.runQuery(ctx, "a", args{}, func(q stateQuery) error {
@@ -136,9 +138,7 @@ func TestRunningQuery(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want a canceled query", err)
 	}
-	if !x.queries.all.TryAcquire(1) {
-		t.Error("the query did not release its slot")
-	}
+	must(t, x.runQuery(t.Context(), "a", args{}, func(stateQuery) error { return nil })) // the slot is free again
 }
 
 // TestQueriesPerToken checks that many slow queries from one token do not delay other callers.
@@ -148,7 +148,11 @@ func TestQueriesPerToken(t *testing.T) {
 		greedy, other := bearer(s.newToken("greedy", "read", "")), bearer(s.newToken("other", "read", ""))
 		slots, finish := s.Handler.(*frontend).queries, make(chan error)
 		for range 2 * maxQueries {
-			go func() { _ = slots.run(t.Context(), "greedy", func() error { return <-finish }) }()
+			go func() {
+				release, _ := slots.Acquire(t.Context(), queryShares("greedy")...)
+				<-finish
+				release()
+			}()
 		}
 		synctest.Wait()
 		s.do("GET", stateOfA+"/count", "", other).wantStatus(t, 200)

@@ -121,3 +121,10 @@ func (d *Dispatcher) SetLoadTime(name id.Object, took time.Duration) {
 	defer o.mu.Unlock()
 	o.load.took = took
 }
+
+// DetachedVisitors returns the number of addresses for which an object counts detached calls.
+func (d *Dispatcher) DetachedVisitors(name id.Object) int {
+	o := d.locked(name)
+	defer o.mu.Unlock()
+	return len(o.detachedBy)
+}

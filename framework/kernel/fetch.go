@@ -1,22 +1,33 @@
 package kernel
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"net/netip"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/fairqueue"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// maxFetches limits the number of concurrent requests per object, so that one slow server cannot use up all connections.
-const maxFetches = 64
+// These limit the concurrent requests of http.fetch.
+const (
+	maxFetches        = 64 // per object, so that one slow server cannot use up all connections
+	maxStationFetches = 1024
+	maxLargeFetches   = 32 // per station; see outgoing.Request.Large
+)
 
 // Fetch implements model.Object.
 func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response outgoing.Response, err error) {
 	began, sent, seen := time.Now(), false, tx.seen()
 	tx.locked = tx.locked || tx.cannotRetry // after a nested change, hold the lock for every request so that reads can continue
 	job, locks := tx.task.call.Job, tx.wantsLock()
+	visitor := tx.task.visitor
+	if locks || len(tx.task.call.Chain) > 0 || tx.detached == nil && tx.o.vm.Size() > model.SmallVM {
+		visitor = netip.Addr{} // the call may keep the write lock or a mailbox, so others would wait for its visitor's share too
+	}
 	late := tx.wait(func() {
 		if job != nil && !locks { // the next job could not start anyway
 			job.Waits()
@@ -25,7 +36,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 		if err = seen.acknowledged(ctx); err != nil {
 			return
 		}
-		response, sent = tx.o.send(ctx, r)
+		response, sent = tx.o.send(ctx, *r, visitor)
 		err = tx.o.d.dryRun.errPendingRequest()
 	})
 	if sent && r.SideEffects {
@@ -50,19 +61,34 @@ func (tx *transaction) ExcludeWait(began time.Time) {
 	}
 }
 
-// send waits until the object has fewer than maxFetches requests in progress, then sends r. sent is false if the wait timed out.
-func (o *object) send(ctx context.Context, r *outgoing.Request) (_ outgoing.Response, sent bool) {
+// send waits for a slot of the object and of the station, then sends r. sent is false if the wait timed out.
+func (o *object) send(ctx context.Context, r outgoing.Request, visitor netip.Addr) (_ outgoing.Response, sent bool) {
 	if r.Timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, r.TimeLimit())
 		defer cancel()
 		ctx = limited
 	}
-	select {
-	case o.fetching <- struct{}{}:
-		defer func() { <-o.fetching }()
-		return o.d.Outgoing.Do(ctx, r), true
-	case <-ctx.Done():
-		why := fmt.Sprintf("the object already has %d requests in progress", maxFetches)
-		return outgoing.Response{URL: r.URL.String(), Error: why}, false
+	var shares []fairqueue.Share
+	if visitor.IsValid() {
+		shares = append(shares, fairqueue.Share{Key: [2]any{o, visitor}, Limit: maxFetches / 2})
 	}
+	shares = append(shares, fairqueue.Share{Key: o, Limit: maxFetches})
+	release, ok := o.d.fetches.Acquire(ctx, append(shares, o.stationShares(visitor, maxStationFetches)...)...)
+	if !ok {
+		return outgoing.Response{URL: r.URL.String(), Error: "too many outgoing requests are in progress"}, false
+	}
+	defer release()
+	r.Large = func(ctx context.Context) (func(), bool) {
+		return o.d.fetches.Acquire(ctx, o.stationShares(visitor, maxLargeFetches)...)
+	}
+	return o.d.Outgoing.Do(ctx, &r), true
+}
+
+// stationShares divides a station's limit so that a tenant with its mounted instances gets half, and a visitor half of that.
+func (o *object) stationShares(visitor netip.Addr, limit int) (shares []fairqueue.Share) {
+	if visitor.IsValid() {
+		shares = append(shares, fairqueue.Share{Key: visitor, Limit: limit / 4})
+	}
+	owner, _ := o.id.Tenant()
+	return append(shares, fairqueue.Share{Key: cmp.Or(owner, o.id), Limit: limit / 2}, fairqueue.Share{Limit: limit})
 }

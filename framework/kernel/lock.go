@@ -11,7 +11,7 @@ import (
 
 // The write lock lets a call detach from the mailbox without risking a conflict. A task that runs in the mailbox
 // excludes all other tasks and needs no lock. A detached call that holds the lock (object.lock) excludes only writers:
-// the mailbox keeps writers queued in order of arrival and runs the remaining tasks.
+// the mailbox keeps writers queued and runs the remaining tasks.
 
 // LockForWrite implements model.Object.
 func (tx *transaction) LockForWrite() error {

@@ -3,6 +3,7 @@ package kernel
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
@@ -22,6 +23,7 @@ type task struct {
 	readOnly   bool                                                   // work commits nothing, so it can run on a copy; see doAway
 	memoryOnly bool                                                   // the work function can run without loading a cold object
 	rank       rank
+	visitor    netip.Addr // the transport.ClientKey of the visitor who caused the task, if any
 
 	passesLock bool // runs while the write lock is held, even if data is set
 	exclusive  bool // waits for the write lock, even if data is not set
@@ -29,7 +31,7 @@ type task struct {
 	ended    chan struct{} // closed once the task has run; nil if the task runs on the caller's goroutine
 	queuedAt time.Time     // when the task entered the queue
 
-	load     *stateLoad    // the load that the task must wait for before it can run, or nil
+	load     *loadWaiter   // the load that the task must wait for before it can run, or nil
 	loadWait time.Duration // time that the task and its nested calls have waited for loads
 
 	// The remaining fields are set while the task runs.
@@ -47,9 +49,10 @@ type task struct {
 	writer      bool     // the call has returned to the mailbox in order to write
 	retries     int      // number of times the call has been rerun
 
-	refusedEmails []string        // see transaction.refusedEmails
-	logged        []storage.Entry // see CallEvent.Logged
-	logStored     bool
+	reservedEmails []func()        // each cancels one Instances.ReserveEmails
+	refusedEmails  []error         // see transaction.refusedEmails
+	logged         []storage.Entry // see CallEvent.Logged
+	logStored      bool
 
 	memo            model.Memo
 	releaseResponse func() // undoes Dispatcher.reserveResponse, or nil
@@ -79,6 +82,7 @@ func (t *task) awaitLoad() error {
 	why := waitUntil(t.ctx, began.Add(model.MaxLoadWait-t.loadWait), load.done)
 	t.excludeLoad(time.Since(began))
 	if why == nil {
+		<-load.previous
 		return load.err
 	}
 	return errs.New(errs.Unavailable, codeLoading, "The object %q is still loading its data. Try again shortly.", t.object.id).

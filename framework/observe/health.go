@@ -182,7 +182,7 @@ func (v *Views) callReasons() (all []health.Reason) {
 		}
 		if m := &f.Emails; m.Count > 0 {
 			r := health.EmailReason(object, m.Count, m.First, m.Last, now, f.EmailReason)
-			if now.Sub(m.Last) < stats.FailingTime {
+			if now.Before(f.EmailsFail) {
 				r.Grade = health.Critical
 			}
 			all = append(all, r)

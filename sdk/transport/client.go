@@ -7,12 +7,18 @@ import (
 	"strings"
 )
 
+// nat64 is the well-known prefix of translated IPv4 addresses (RFC 6052).
+var nat64 = netip.MustParsePrefix("64:ff9b::/96")
+
 // ClientKey returns the key that identifies the client at addr for per-client limits. For IPv6 this is the
-// /64 prefix, because one client usually controls the whole prefix. An IPv4-mapped address counts as IPv4.
+// /64 prefix, because one client usually controls the whole prefix. An IPv4-mapped or NAT64 address counts as IPv4.
 func ClientKey(addr netip.Addr) netip.Addr {
 	addr = addr.Unmap()
 	if !addr.Is6() {
 		return addr
+	}
+	if nat64.Contains(addr) {
+		return netip.AddrFrom4([4]byte(addr.AsSlice()[12:]))
 	}
 	prefix, _ := addr.Prefix(64) // cannot fail for an IPv6 address
 	return prefix.Addr()

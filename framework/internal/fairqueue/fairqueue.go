@@ -1,4 +1,4 @@
-// Package fairqueue provides a semaphore whose bounded wait queue is fair between clients.
+// Package fairqueue divides slots among clients. Use Semaphores, unless the number of waiters must be bounded: only a Queue sheds load.
 package fairqueue
 
 import (
@@ -14,8 +14,8 @@ import (
 var ErrFull = errors.New("fairqueue: too many waiters")
 
 // Queue is a semaphore with a LIFO wait queue. It is not FIFO because, under overload, a FIFO queue would reach each waiter only after that
-// waiter's deadline had passed. Priority goes to the groups with the fewest waiters and then to the clients with the fewest waiters, so a
-// group or client that sends a lot of work at once delays only itself.
+// waiter's deadline had passed. Priority goes to waiters whose group and client both have few waiters, so a group or client that
+// sends a lot of work at once delays only itself.
 type Queue struct {
 	maxWaiters int
 
@@ -105,7 +105,7 @@ func (q *Queue) last() (last int) {
 	return last
 }
 
-// byDemand returns a function that orders waiters first by how many waiters their group has and then by how many their client has.
+// byDemand returns a function that orders waiters by how many waiters their group and their client have, the larger count first.
 func (q *Queue) byDemand() func(a, b *waiter) int {
 	groups, clients := map[string]int{}, map[netip.Prefix]int{}
 	for _, w := range q.waiting {
@@ -113,6 +113,8 @@ func (q *Queue) byDemand() func(a, b *waiter) int {
 		clients[w.client]++
 	}
 	return func(a, b *waiter) int {
-		return cmp.Or(groups[a.group]-groups[b.group], clients[a.client]-clients[b.client])
+		groupA, clientA := groups[a.group], clients[a.client]
+		groupB, clientB := groups[b.group], clients[b.client]
+		return cmp.Or(max(groupA, clientA)-max(groupB, clientB), min(groupA, clientA)-min(groupB, clientB))
 	}
 }

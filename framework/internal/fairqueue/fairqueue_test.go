@@ -72,6 +72,18 @@ func TestQueueIsFairBetweenGroups(t *testing.T) {
 	})
 }
 
+// TestQueueIsFairBetweenClients checks that a client cannot get ahead by using many groups.
+func TestQueueIsFairBetweenClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(1, maxWaiters)
+		order := queue(t, q, t.Context(), "first", "a1=10.0.0.1/a", "a2=10.0.0.2/a", "b=10.0.0.3/b", "c=10.0.0.3/c", "d=10.0.0.3/d")
+		q.Release()
+		if got := <-order + " " + <-order; got != "first a2" {
+			t.Errorf("got order %q", got)
+		}
+	})
+}
+
 // TestQueueOverflow checks that a full queue rejects the oldest waiter of the client with the most waiters, and that
 // canceled waiters do not occupy a slot.
 func TestQueueOverflow(t *testing.T) {

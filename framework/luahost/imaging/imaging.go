@@ -50,7 +50,7 @@ type Task[T any] struct {
 	admitted bool // the task holds a slot and its memory, and has not started
 }
 
-// Admit waits until the task can run. Waiting tasks are scheduled fairly, first across objects and then across clients. Admit returns
+// Admit waits until the task can run. Waiting tasks are scheduled fairly across objects and clients. Admit returns
 // errs.Busy if the queue is full or if ctx is done before the task is admitted.
 func (t *Task[T]) Admit(ctx context.Context, object string, client netip.Addr) error {
 	if t.queue.Acquire(ctx, object, client) != nil {

@@ -1,8 +1,10 @@
 package stats
 
 import (
+	"errors"
 	"time"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -15,10 +17,11 @@ const (
 
 // Failures summarizes an object's errors over a longer period than the per-minute counts cover.
 type Failures struct {
-	Version     uint64 // the newest version that has failed
-	Calls       Streak // failed calls and jobs of that version
-	Emails      Streak // refused emails, counted across all script versions
-	EmailReason string // why the last email was refused
+	Version     uint64    // the newest version that has failed
+	Calls       Streak    // failed calls and jobs of that version
+	Emails      Streak    // refused emails, counted across all script versions
+	EmailReason string    // why the last email was refused
+	EmailsFail  time.Time // until when refused emails are a critical problem
 }
 
 // Streak is a series of errors with gaps of less than a day.
@@ -53,14 +56,19 @@ func (p *part) countFailure(object id.Object, version uint64, at time.Time) {
 	p.failures[object] = f
 }
 
-// CountRefusedEmail records an email that the station refused.
-func (f *Collector) CountRefusedEmail(object id.Object, reason string, at time.Time) {
+// CountRefusedEmail records an email that the station refused. An exceeded share is not critical, and does not hide a reason that is.
+func (f *Collector) CountRefusedEmail(object id.Object, reason error, at time.Time) {
 	p := f.part(object)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	failures := p.failures[object]
 	failures.Emails.add(at)
-	failures.EmailReason = reason
+	switch {
+	case !errors.Is(reason, model.ErrEmailShare):
+		failures.EmailReason, failures.EmailsFail = reason.Error(), at.Add(FailingTime)
+	case at.After(failures.EmailsFail):
+		failures.EmailReason = reason.Error()
+	}
 	p.failures[object] = failures
 }
 

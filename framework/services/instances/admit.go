@@ -24,7 +24,7 @@ const (
 	// DefaultRate is the default value of Options.Rate.
 	DefaultRate = 600
 
-	maxVisitors  = 10_000  // addresses whose creations are tracked at once; the least recently seen is forgotten
+	maxVisitors  = 10_000  // addresses whose creations or emails are tracked at once; the least recently seen is forgotten
 	maxCreations = 1 << 30 // the weight of quota.creations
 	maxLabel     = 63      // bytes in a label of a host name
 	maxBounds    = 10_000  // entries in quota.atMost
@@ -35,7 +35,7 @@ type quota struct {
 	creations *semaphore.Weighted // each creation holds one unit until storage has processed its commit
 	// atMost holds upper bounds on the number of instances, including those being created, by tenant. The key "" is for those without one.
 	atMost   *lru.Cache[id.Object, *atomic.Int64]
-	emails   atomic.Pointer[rate.Limiter]
+	emails   emailBudget
 	deleting sync.Map // for the instance.Selector of each running DeleteAll, the time.Time at which it counts as interrupted
 
 	forgotten atomic.Uint64 // the number of calls to forget
@@ -55,6 +55,7 @@ func (m *Manager) quotaOf(script id.Object) *quota {
 	if q == nil {
 		q = &quota{creations: semaphore.NewWeighted(maxCreations)}
 		q.atMost, _ = lru.New[id.Object, *atomic.Int64](maxBounds) // fails only if the size is not positive
+		q.emails.fullAt, _ = lru.New[emailBucket, time.Time](maxVisitors)
 		m.quotas[script] = q
 	}
 	return q
@@ -234,11 +235,4 @@ func (m *Manager) checkNoMounted(ctx context.Context, tenant id.Object, life str
 		}
 	}
 	return err
-}
-
-// AllowEmails implements kernel.Instances.
-func (m *Manager) AllowEmails(script id.Object, n, limit int) bool {
-	q := m.quotaOf(script)
-	q.emails.CompareAndSwap(nil, perHour(limit)) // the limit does not change while the station runs
-	return q.emails.Load().AllowN(m.Kernel.Now(), n)
 }

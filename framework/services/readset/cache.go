@@ -15,19 +15,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
-	"github.com/dbbasic/station/framework/internal/objectlock"
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 const (
-	maxBytes  = 2 << 20          // of one object's cached responses
-	maxBody   = 1 << 20          // bytes
-	shareTime = time.Second      // how long other watchers can receive the result of a rerun
-	pollTime  = 25 * time.Second // how long a watcher keeps a result that depends on more than its read set
+	maxBytes   = 2 << 20          // of one object's cached responses
+	maxBody    = 1 << 20          // bytes
+	maxKeptKey = 1 << 10          // bytes of readSet.key, which each watcher may hold a copy of
+	shareTime  = time.Second      // how long other watchers can receive the result of a rerun
+	pollTime   = 25 * time.Second // how long a watcher keeps a result that depends on more than its read set
 )
 
 // Station holds what the caches of a station's objects share.
@@ -35,14 +34,13 @@ type Station struct {
 	seed maphash.Seed
 	seen [1 << 14]atomic.Uint32 // see repeated
 
-	clients objectlock.Table // by address; this field and the next two are the queues of takeTurn
-	objects objectlock.Table
-	cores   *semaphore.Weighted
+	queues fairqueue.Semaphores // see takeTurn
+	cores  int
 }
 
-// New returns a Station whose reruns use half of GOMAXPROCS.
+// New returns a Station whose reruns use half of GOMAXPROCS, and one more while both cheap and slow reruns are running.
 func New() *Station {
-	return &Station{seed: maphash.MakeSeed(), cores: semaphore.NewWeighted(int64(max(1, runtime.GOMAXPROCS(0)/2)))}
+	return &Station{seed: maphash.MakeSeed(), cores: max(1, runtime.GOMAXPROCS(0)/2)}
 }
 
 // NewCache implements kernel.Options.NewCache.
@@ -59,8 +57,7 @@ func (s *Station) repeated(key []byte) bool {
 
 // cache holds one object's cached responses, and the read sets of those and of its watchers.
 type cache struct {
-	station  *Station
-	fetching atomic.Int32 // see turn.fetching
+	station *Station
 
 	mu        sync.Mutex
 	responses map[string]*response // by request key
@@ -175,8 +172,7 @@ func (c *cache) find(key []byte, tx kernel.CallTx, w *Watch) (valid *response, s
 	}
 	now := tx.Now()
 	current := r.result.Reuse == model.Cacheable && !r.isStale() && !now.Before(r.from) && (r.until.IsZero() || now.Before(r.until))
-	// A watcher takes any result that is newer than its own. Otherwise, frequent writes would cost one rerun per watcher.
-	if !current && (w == nil || w.turn == nil || r.number <= w.set.number || time.Now().After(r.sharedUntil)) {
+	if !current && (w == nil || w.turn == nil || !r.replaces(w.set)) {
 		return nil, true
 	}
 	if w != nil {
@@ -185,11 +181,29 @@ func (c *cache) find(key []byte, tx kernel.CallTx, w *Watch) (valid *response, s
 	return r, true
 }
 
+// replaces reports whether a watcher with the given read set can receive r. A watcher takes any recent result that is newer than its own.
+// Otherwise, frequent writes would cost one rerun per watcher.
+func (r *response) replaces(set *readSet) bool {
+	return r.number > set.number && !time.Now().After(r.sharedUntil)
+}
+
+// canShare reports whether another watcher's rerun has left a result that replaces the given read set.
+func (c *cache) canShare(set *readSet) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.responses[set.key]
+	return r != nil && r.replaces(set)
+}
+
 // record runs the script and registers its read set. The key is empty if the result must not be stored, and w may be nil.
 func (c *cache) record(ctx context.Context, vm kernel.VM, tx kernel.CallTx, r *model.Request, key string, w *Watch) (model.Result, error) {
 	set := &readSet{reads: []read{{readByAll, true}}, from: tx.Now(), stale: make(chan struct{})}
-	missed := c.begin(set)
+	missed, began := c.begin(set), time.Now()
 	result, err := run(ctx, vm, recorder{tx, set}, r)
+	set.slow = time.Since(began) >= slowTime
+	if result.Reuse != model.Personal && len(key) <= maxKeptKey {
+		set.key = key
+	}
 	if !vm.Unchanged() { // its variables may hold the value of any key
 		set.reads = everything
 	}

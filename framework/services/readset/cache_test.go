@@ -2,7 +2,10 @@ package readset
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
@@ -34,6 +37,7 @@ func (vm *fakeVM) Call(_ context.Context, o model.Object, r model.Request) (mode
 type fakeTx struct{ kernel.CallTx }
 
 func (fakeTx) Get(string) ([]byte, bool)             { return nil, false }
+func (fakeTx) Discard() bool                         { return false }
 func (fakeTx) Now() time.Time                        { return time.Now() }
 func (fakeTx) Expiring(func(string, time.Time) bool) {}
 
@@ -108,4 +112,65 @@ func TestTwoVMs(t *testing.T) {
 	if n := c.(*cache).index.readers.Len(); n > 0 || c.Size() > 0 {
 		t.Errorf("%d reads and %d bytes are left", n, c.Size())
 	}
+}
+
+// TestSlowWatchersDelayOnlyEachOther refreshes 40 watchers of one result, while four other objects keep rerunning for 100 ms.
+func TestSlowWatchersDelayOnlyEachOther(t *testing.T) {
+	for cost, most := range map[time.Duration]int64{0: 0, slowTime: 5} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &Station{cores: 1}
+			watch := func(c kernel.Cache, client int, cost time.Duration) *Watch {
+				invoke := func(ctx context.Context, call model.Call) (model.Result, error) {
+					yield := func() { time.Sleep(cost) }
+					return c.Call(ctx, yieldingVM{&fakeVM{}}, fakeTx{}, model.Request{Call: call, Redact: new([]string), Yield: yield})
+				}
+				get := model.Call{Method: "GET", IP: address(client), Listener: &events.Listener{}}
+				w := NewWatch(&get, invoke)
+				if _, err := invoke(t.Context(), get); err != nil {
+					t.Error(err)
+				}
+				return w
+			}
+			var reports atomic.Int64
+			var reporters, fans sync.WaitGroup
+			ctx, stop := context.WithCancel(t.Context())
+			for i := range 4 {
+				w := watch(s.NewCache(), 100+i, 100*time.Millisecond)
+				reporters.Go(func() {
+					for err := error(nil); err == nil; reports.Add(1) {
+						w.cache.Changed(nil)
+						_, err = w.Refresh(ctx)
+					}
+				})
+			}
+			score, goal := s.NewCache(), make(chan struct{})
+			for i := range 40 {
+				w := watch(score, i, cost)
+				fans.Go(func() {
+					<-goal
+					if _, err := w.Refresh(ctx); err != nil {
+						t.Error(err)
+					}
+				})
+			}
+			time.Sleep(slowTime) // into the middle of a report
+			score.Changed(nil)
+			reports.Store(0)
+			close(goal)
+			fans.Wait()
+			if n := reports.Load(); n > most {
+				t.Errorf("a result that takes %v waited for %d slow reruns, want at most %d", cost, n, most)
+			}
+			stop()
+			reporters.Wait()
+		})
+	}
+}
+
+// yieldingVM yields once per call.
+type yieldingVM struct{ *fakeVM }
+
+func (vm yieldingVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
+	r.Yield()
+	return vm.fakeVM.Call(ctx, o, r)
 }

@@ -41,7 +41,9 @@ type readSet struct {
 	stale   chan struct{} // closed when a commit changes one of the reads
 	holders int           // cached responses and watches; the set is in the index while it has any
 
-	external bool // the run is known to have had an effect outside its object
+	key      string // the request key if other watchers may share the result, or ""
+	slow     bool   // the run took at least slowTime
+	external bool   // the run is known to have had an effect outside its object
 }
 
 func (s *readSet) add(name string, prefix bool) {
@@ -243,9 +245,9 @@ type readOnly struct {
 	stopped bool   // a nested call has ended with errEffect, which the script may ignore
 }
 
-func (*readOnly) LockForWrite() error       { return errEffect }
-func (*readOnly) AllowEmails(_, _ int) bool { return true }
-func (*readOnly) EmailRefused(string)       {}
+func (*readOnly) LockForWrite() error          { return errEffect }
+func (*readOnly) ReserveEmails(_, _ int) error { return nil }
+func (*readOnly) EmailRefused(error)           {}
 
 func (r *readOnly) Fetch(ctx context.Context, request *outgoing.Request) (outgoing.Response, error) {
 	if r.watch != nil {

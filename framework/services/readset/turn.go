@@ -3,56 +3,83 @@ package readset
 import (
 	"context"
 	"net/netip"
-	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/internal/timeutil"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/transport"
 )
 
 const (
-	idleTime    = 30 * time.Millisecond // a rerun that has not yielded for this long is waiting; see model.Request.Yield
-	maxFetching = 32                    // reruns per object that wait for a server outside its turn; half of the kernel's limit
+	slowTime = 10 * time.Millisecond // a rerun counts as slow if the previous run took this long
+	idleTime = 30 * time.Millisecond // a rerun that has not yielded for this long is waiting; see model.Request.Yield
+
+	// These limits apply to cheap and slow reruns separately.
+	maxPerClient = 16 // unfinished reruns, including those that wait
+	maxPerObject = 32 // the same; half of the kernel's limit for http.fetch
+	cheapTurns   = 4  // turns per client for cheap reruns, so that one resting object does not delay the others; slow reruns have one
 )
+
+// queue identifies the reruns that wait for each other. A nil field stands for all clients or objects.
+type queue struct {
+	slow   bool
+	client any
+	object *cache
+}
 
 // turn is the permission for one rerun.
 type turn struct {
 	cache *cache
-	idle  *time.Timer   // calls leaveCore
+	slow  bool
+	idle  *time.Timer   // calls waiting
 	took  time.Duration // the script's running time
 
 	// These can be called more than once.
 	leaveClient func()
 	leaveObject func()
 	leaveCore   func()
+	finish      func()
 }
 
-// takeTurn waits until a rerun may start. Each client address has at most one rerun in the later queues, so addresses take turns. Each
-// object has at most one in its mailbox, so a writer waits for at most one.
-func (c *cache) takeTurn(ctx context.Context, object id.Object, client netip.Addr) (*turn, error) {
-	s := c.station
-	leaveClient, err := s.clients.Lock(ctx, id.Object(transport.ClientKey(client).String()))
-	if err != nil {
-		return nil, err
+// takeTurn waits until the rerun of a watcher with the given read set may start. Cheap and slow reruns have separate queues. An address has
+// at most one rerun in an object's queue, so addresses take turns. An object has at most one in its mailbox, so writers hardly wait.
+func (c *cache) takeTurn(ctx context.Context, address netip.Addr, set *readSet) (*turn, error) {
+	s, client := c.station, transport.ClientKey(address)
+	share := func(client any, object *cache, limit int) fairqueue.Share {
+		return fairqueue.Share{Key: queue{set.slow, client, object}, Limit: limit}
 	}
-	leaveObject, err := s.objects.Lock(ctx, object)
-	if err != nil {
-		leaveClient()
-		return nil, err
+	acquire := func(shares ...fairqueue.Share) func() {
+		release, _ := s.queues.Acquire(ctx, shares...) // ctx is checked below
+		return release
 	}
-	// Pay for sending now. The turn ends before its result is known, so one address could otherwise run up a debt that delays the others.
-	if pause := c.rest(sendCost, 0) - sendCost; pause > time.Millisecond { // shorter pauses add up
-		timeutil.Sleep(ctx, pause)
+	clientTurns := cheapTurns
+	if set.slow {
+		clientTurns = 1
 	}
-	if err := s.cores.Acquire(ctx, 1); err != nil {
+
+	t := &turn{cache: c, slow: set.slow, leaveCore: func() {}}
+	leavePair := acquire(share(client, c, 1))
+	t.finish = acquire(share(client, nil, maxPerClient), share(nil, c, maxPerObject))
+	t.leaveClient = acquire(share(client, nil, clientTurns))
+	leaveObject := acquire(share(nil, c, 1))
+	t.leaveObject = func() {
 		leaveObject()
-		leaveClient()
+		leavePair()
+	}
+	if ctx.Err() == nil {
+		// Pay for sending now. The turn ends before its result is known, so an address could otherwise run up a debt that delays others.
+		if pause := c.rest(sendCost, 0) - sendCost; pause > time.Millisecond { // shorter pauses add up
+			timeutil.Sleep(ctx, pause)
+		}
+	}
+	if !c.canShare(set) {
+		t.leaveCore = acquire(share(nil, nil, s.cores), fairqueue.Share{Limit: s.cores + 1})
+	}
+	t.idle = time.AfterFunc(idleTime, t.waiting)
+	if err := ctx.Err(); err != nil {
+		t.end()
 		return nil, err
 	}
-	t := &turn{cache: c, leaveClient: sync.OnceFunc(leaveClient), leaveObject: sync.OnceFunc(leaveObject)}
-	t.leaveCore = sync.OnceFunc(func() { s.cores.Release(1) })
-	t.idle = time.AfterFunc(idleTime, t.leaveCore)
 	return t, nil
 }
 
@@ -66,26 +93,31 @@ func (c *cache) rest(d, worked time.Duration) time.Duration {
 	return pause
 }
 
-// computing returns a model.Request.Yield that keeps the turn's core.
+// computing returns a model.Request.Yield that keeps the turn. A rerun that was expected to be cheap loses its core, so that it does not
+// delay those that are.
 func (t *turn) computing(yield func()) func() {
 	return func() {
 		t.idle.Stop()
+		if !t.slow {
+			t.leaveCore()
+		}
 		yield()
 		t.idle.Reset(idleTime)
 	}
 }
 
-// fetching lets the reruns of other addresses start while this one waits for a server. The caller must call done afterward.
+// waiting lets other objects' reruns start while this one waits, for example in the mailbox.
+func (t *turn) waiting() {
+	t.leaveCore()
+	t.leaveClient()
+}
+
+// fetching lets all other reruns start while this one waits for a server. The caller must call done afterward.
 func (t *turn) fetching() (done func()) {
 	began := time.Now()
-	t.leaveCore()
-	if t.cache.fetching.Add(1) <= maxFetching {
-		t.leaveObject()
-	}
-	return func() {
-		t.cache.fetching.Add(-1)
-		t.took -= time.Since(began)
-	}
+	t.waiting()
+	t.leaveObject()
+	return func() { t.took -= time.Since(began) }
 }
 
 // end ends the turn. The object rests for as long as the rerun took, which leaves other calls half of its time.
@@ -93,7 +125,7 @@ func (t *turn) end() {
 	t.cache.rest(t.took, t.took)
 	t.took = 0
 	t.idle.Stop()
-	t.leaveCore()
+	t.waiting()
 	t.leaveObject()
-	t.leaveClient()
+	t.finish()
 }

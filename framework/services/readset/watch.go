@@ -195,7 +195,7 @@ func (w *Watch) rerun(ctx context.Context) (_ model.Result, err error) {
 	if err := w.revoked.Err(); err != nil {
 		return model.Result{}, err
 	}
-	w.turn, err = w.cache.takeTurn(ctx, w.call.Object, w.call.IP)
+	w.turn, err = w.cache.takeTurn(ctx, w.call.IP, w.set)
 	if err != nil {
 		return model.Result{}, err
 	}

@@ -156,7 +156,7 @@ func (l *LongRequest) Check(ctx context.Context) (err error) {
 //
 // Batches bypass Scheduler.call. They are never repeated after a crash, so the running log need not list them.
 func (l *LongRequest) Apply(ctx context.Context, batch []outgoing.Item) error {
-	release, ok := l.s.callbacks.acquire(ctx, callbackGroups(l.object))
+	release, ok := l.s.callbacks.Acquire(ctx, callbackShares(l.object)...)
 	if !ok {
 		return errPostponed
 	}
@@ -210,7 +210,7 @@ func (l *LongRequest) Finish(ctx context.Context, response outgoing.Response, er
 	if !stored || after.Response == nil || ctx.Err() != nil {
 		return
 	}
-	if release, ok := s.callbacks.acquire(ctx, callbackGroups(l.object)); ok {
+	if release, ok := s.callbacks.Acquire(ctx, callbackShares(l.object)...); ok {
 		defer release()
 		s.runOne(ctx, l.object, *after, l.run.Started, func() {}) // if it cannot run now, it waits like any other job
 	}

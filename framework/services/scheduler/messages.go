@@ -39,7 +39,7 @@ func (s *Scheduler) deliverMessages(ctx context.Context, object id.Object, j *jo
 	began := time.Now()
 	b := &batch{Sender: object, Receiver: j.Delivery.Queue.Receiver(object)}
 	var result outcome
-	if release, ok := s.deliveries.acquire(ctx, deliveryGroups(b.Receiver)); ok {
+	if release, ok := s.deliveries.Acquire(ctx, deliveryShares(b.Receiver)...); ok {
 		result = s.runBatch(ctx, j, b)
 		for hops := 0; result.Forward != "" && hops < maxForwards; hops++ {
 			b.Receiver, b.Life = result.Forward, result.Life

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/internal/sorted"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/internal/wiring"
@@ -103,9 +104,9 @@ type Scheduler struct {
 	functionSlots *share
 	sendSlots     *share
 	longSlots     *share
-	deliveries    semaphores
-	callbacks     semaphores
-	largeBodies   semaphores
+	deliveries    fairqueue.Semaphores
+	callbacks     fairqueue.Semaphores
+	largeBodies   fairqueue.Semaphores
 	counts        struct{ batches, interrupted atomic.Uint64 } // see Stats
 }
 

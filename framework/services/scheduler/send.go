@@ -256,7 +256,9 @@ func failureOf(r *outgoing.Response) error { return outcome{Error: r.Failure()}.
 func (s *Scheduler) request(ctx context.Context, object id.Object, j *jobs.Job) *outgoing.Request {
 	r := *j.Send
 	r.Open = s.files(object)
-	r.Large = func(ctx context.Context) (func(), bool) { return s.largeBodies.acquire(ctx, largeBodyGroups(object)) }
+	r.Large = func(ctx context.Context) (func(), bool) {
+		return s.largeBodies.Acquire(ctx, largeBodyShares(object)...)
+	}
 	r.Keep = func(release func()) { context.AfterFunc(ctx, release) }
 	r.Header = append([]outgoing.Field{{Name: "Idempotency-Key", Value: outgoing.Plain(j.ID)}}, r.Header...) // the script can override it
 	return &r

@@ -10,7 +10,7 @@ import (
 
 const (
 	maxFunctions = 512  // slots for job functions
-	maxSends     = 400  // slots for short requests and emails; see deliveryGroups for messages
+	maxSends     = 400  // slots for short requests and emails; see deliveryShares for messages
 	maxLong      = 8000 // slots for long requests
 	// longSlotBytes is the memory that a slot for a long request stands for. A request with a large body takes several slots.
 	longSlotBytes = 128 << 10

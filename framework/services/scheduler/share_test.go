@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -40,7 +41,7 @@ func TestShare(t *testing.T) {
 // TestLargeBodies checks that stalled responses of one tenant or script leave room for the others.
 func TestLargeBodies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s semaphores
+		var s fairqueue.Semaphores
 		var releases []func()
 		for _, c := range []struct {
 			prefix string
@@ -49,7 +50,7 @@ func TestLargeBodies(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			before := len(releases)
 			for {
-				release, ok := s.acquire(ctx, largeBodyGroups(id.Object(fmt.Sprint(c.prefix, len(releases)))))
+				release, ok := s.Acquire(ctx, largeBodyShares(id.Object(fmt.Sprint(c.prefix, len(releases))))...)
 				if !ok {
 					break
 				}
@@ -59,12 +60,6 @@ func TestLargeBodies(t *testing.T) {
 			if n := len(releases) - before; n != c.want {
 				t.Errorf("%s* got %d slots, want %d", c.prefix, n, c.want)
 			}
-		}
-		for _, release := range releases {
-			release()
-		}
-		if len(s.groups) > 0 {
-			t.Errorf("%d semaphores remain", len(s.groups))
 		}
 	})
 }

@@ -102,7 +102,7 @@ func (s *Runtime) admitMail(L *lua.LState, m *outgoing.Mail) error {
 	}
 	if s.Settings.Outgoing.MailFrom != "" { // a test may run without any mail settings
 		if _, err := email.Sender(s.Settings.Outgoing, m.From); err != nil {
-			s.Object.EmailRefused("the sender is not in mail_senders") // err quotes the address, which may be a visitor's
+			s.Object.EmailRefused(errors.New("the sender is not in mail_senders")) // err quotes the address, which may be a visitor's
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (s *Runtime) admitMail(L *lua.LState, m *outgoing.Mail) error {
 // content, because visitors routinely mistype addresses.
 func (s *Runtime) reportUnsent(err error) error {
 	if err != nil {
-		s.Object.EmailRefused(err.Error())
+		s.Object.EmailRefused(err)
 	}
 	return err
 }
@@ -144,9 +144,10 @@ func (s *Runtime) countRecipients(L *lua.LState, n int) error {
 		return fmt.Errorf("the object is limited to %d email recipients per hour, and this email would bring the total to %d: "+
 			"send it later, or raise emails_per_hour in station.hcl", limit, sum)
 	}
-	if total := instanceEmails * limit; s.Request.Call.Object.IsInstance() && !s.Object.AllowEmails(n, total) {
-		return fmt.Errorf("the instances of a script are limited to %d email recipients per hour in total: "+
-			"send it later, or raise emails_per_hour in station.hcl", total)
+	if s.Request.Call.Object.IsInstance() {
+		if err := s.Object.ReserveEmails(n, instanceEmails*limit); err != nil {
+			return err
+		}
 	}
 	sent[now] += n
 	value, err := json.Marshal(sent)
