@@ -27,27 +27,6 @@ func (t Table) FirstDue() uint64 {
 	return 0
 }
 
-// KeysOf returns the keys of the waiting and failed one-time jobs with the given name.
-func (t Table) KeysOf(name string) (keys []string) {
-	for key := range t {
-		if other, ok := NameOf(key); ok && other == name {
-			keys = append(keys, key)
-		}
-	}
-	return keys
-}
-
-// KeysByName returns the result of KeysOf for every job name.
-func (t Table) KeysByName() map[string][]string {
-	named := map[string][]string{}
-	for key := range t {
-		if name, ok := NameOf(key); ok {
-			named[name] = append(named[name], key)
-		}
-	}
-	return named
-}
-
 // Plan returns the changes that make the table's schedules match the declared ones. An existing schedule keeps its due time,
 // unless the clock has been set back since that time was computed.
 func (t Table) Plan(declared []Schedule, now time.Time) (remove []string, add []Job) {

@@ -37,12 +37,13 @@ func (i Item) Changed() hlc.Stamp { return i.Stamp }
 func (Item) Exempt() bool { return false }
 
 // State holds an object's keys. It extends a Table with structures that are derived from the rows and kept up to date on every change: the
-// expiration index, the history index and the query cache. The zero value is an empty state.
+// expiration index, the job name index, the history index and the query cache. The zero value is an empty state.
 //
 // The methods promoted from Table see all keys, including reserved and expired ones. Methods that take the current time omit expired keys.
 type State struct {
 	Table[Item]
 	expiries sorted.Tree[timedKey] // nil if no key has ever had an expiration time
+	jobNames sorted.Tree[namedKey] // nil if there has never been a one-time job
 	cache    query.Cache
 	history  historyIndex
 
@@ -106,6 +107,9 @@ func (s *State) reindex(key string, before, after []byte) {
 		s.history.update(key, before, after)
 		return
 	}
+	if keyspace.IsJob(key) {
+		s.indexJob(key, after != nil)
+	}
 	if keyspace.IsOutbox(key) {
 		s.outboxBytes += rowBytes(key, after) - rowBytes(key, before)
 	}
@@ -144,19 +148,22 @@ func (s *State) Copy() State {
 	if s.expiries != nil {
 		c.expiries = s.expiries.Copy()
 	}
+	if s.jobNames != nil {
+		c.jobNames = s.jobNames.Copy()
+	}
 	return c
 }
 
 // Adopt is like Table.Adopt.
 func (s *State) Adopt(snapshot *State) {
 	s.Table.Adopt(&snapshot.Table)
-	s.expiries, s.cache, s.history = snapshot.expiries, snapshot.cache, snapshot.history
+	s.expiries, s.jobNames, s.cache, s.history = snapshot.expiries, snapshot.jobNames, snapshot.cache, snapshot.history
 	s.outboxBytes, s.exemptBytes = snapshot.outboxBytes, snapshot.exemptBytes
 }
 
 // These constants approximate memory use in bytes beyond what Bytes counts, as measured by the kernel's TestWeightMatchesHeap.
 const (
-	itemOverhead      = 160
+	itemOverhead      = 160 // includes the row's entry in an index
 	tombstoneOverhead = 200
 )
 
@@ -179,6 +186,42 @@ func (s *State) Jobs() jobs.Table {
 	return func(yield func(key string, value []byte) bool) {
 		s.rows.Ascend(keyspace.Reserved, func(key string, i Item) bool { return keyspace.IsJob(key) && yield(key, i.Value) })
 	}
+}
+
+// namedKey is an entry in the index of jobs by name. Both strings share the memory of the row's key.
+type namedKey struct{ name, key string }
+
+func (e namedKey) before(other namedKey) bool {
+	return e.name < other.name || e.name == other.name && e.key < other.key
+}
+
+func (s *State) indexJob(key string, exists bool) {
+	name, ok := jobs.NameOf(key)
+	if !ok {
+		return
+	}
+	if s.jobNames == nil {
+		s.jobNames = sorted.NewTree(namedKey.before)
+	}
+	if exists {
+		s.jobNames.Set(namedKey{name, key})
+	} else {
+		s.jobNames.Delete(namedKey{name, key})
+	}
+}
+
+// JobKeys returns the keys of the waiting and failed one-time jobs with the given name, in order.
+func (s *State) JobKeys(name string) (keys []string) {
+	if s.jobNames == nil {
+		return nil
+	}
+	s.jobNames.Ascend(namedKey{name: name}, func(e namedKey) bool {
+		if e.name == name {
+			keys = append(keys, e.key)
+		}
+		return e.name == name
+	})
+	return keys
 }
 
 // PrefixedKeys returns the first keys that Prefixed yields. limit must be positive.
