@@ -141,7 +141,7 @@ func (in *importer) write(name string, content io.Reader) error {
 	return in.finish(w)
 }
 
-// prepare creates the import marker and the empty folders.
+// prepare creates the import marker, and removes the folders of an earlier attempt.
 func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
@@ -155,9 +155,6 @@ func (in *importer) prepare() error {
 	}
 	for k := range allKinds {
 		if err := in.s.removeTree(k.importDir(in.name)); err != nil {
-			return err
-		}
-		if err := in.s.fs.Mkdir(k.importDir(in.name)); err != nil {
 			return err
 		}
 	}
@@ -178,15 +175,29 @@ func (in *importer) Begin(h archive.Header) error {
 		Forgotten:   h.Forgotten,
 		Due:         storage.Held,
 	}
-	for k := range allKinds {
-		if err := in.beginTable(k); err != nil {
-			return err
-		}
+	return in.beginTable(stateKind)
+}
+
+// ensureTable creates a table and its folder when they are first needed.
+func (in *importer) ensureTable(k kind) error {
+	if in.tables[k] != nil {
+		return nil
 	}
-	return nil
+	return in.beginTable(k)
+}
+
+// size returns the size of a table, or 0 if it was not needed.
+func (in *importer) size(k kind) int64 {
+	if in.tables[k] == nil {
+		return 0
+	}
+	return in.tables[k].Size
 }
 
 func (in *importer) beginTable(k kind) (err error) {
+	if err := in.s.fs.Mkdir(k.importDir(in.name)); err != nil {
+		return err
+	}
 	t := (&object{id: in.name}).table(k)
 	name := path.Base(t.name)
 	if k == stateKind {
@@ -231,6 +242,9 @@ func (in *importer) State(c storage.StateChange) error {
 
 // Version implements archive.Sink.
 func (in *importer) Version(v storage.Version) error {
+	if err := in.ensureTable(versionKind); err != nil {
+		return err
+	}
 	in.tip.Head, in.tip.Hash = v.Number, v.Hash
 	if err := in.write(versionKind.importDir(in.name)+"/"+versionFile(v.Number), bytes.NewReader(v.Text)); err != nil {
 		return err
@@ -240,6 +254,9 @@ func (in *importer) Version(v storage.Version) error {
 
 // File implements archive.Sink.
 func (in *importer) File(f storage.File, content io.Reader) error {
+	if err := in.ensureTable(fileKind); err != nil {
+		return err
+	}
 	in.tip.high = max(in.tip.high, f.Stamp.Time)
 	if !f.Deleted {
 		if err := in.write(fileKind.importDir(in.name)+"/"+diskName(f.Name), content); err != nil {
@@ -253,6 +270,9 @@ func (in *importer) File(f storage.File, content io.Reader) error {
 func (in *importer) Entry(e storage.Entry) error {
 	if err := in.ctx.Err(); err != nil {
 		return errs.Wrap(errs.Unavailable, "storage.Import", err, "The import was canceled before it finished.")
+	}
+	if err := in.ensureTable(logKind); err != nil {
+		return err
 	}
 	if e.ID.Station == in.s.station {
 		in.boot = max(in.boot, e.ID.Boot)
@@ -276,13 +296,16 @@ func (in *importer) syncFiles() error {
 		return err
 	}
 	for k := range allKinds {
+		if err := in.s.fs.SyncDir(k.folder()); err != nil { // even without a table, so that a removed folder cannot reappear
+			return err
+		}
+		if in.tables[k] == nil {
+			continue
+		}
 		if err := in.finish(in.tables[k]); err != nil {
 			return err
 		}
 		if err := in.s.fs.SyncDir(k.importDir(in.name)); err != nil {
-			return err
-		}
-		if err := in.s.fs.SyncDir(k.folder()); err != nil {
 			return err
 		}
 	}

@@ -7,7 +7,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -122,6 +124,99 @@ func importCrash(t testing.TB, from *history, archive []byte, replace bool, f cr
 		m.crashAt = again
 	}
 	return crashed
+}
+
+// commitAllKinds commits a key, a log entry and a file to object "a", and a version if withVersion is set.
+func commitAllKinds(t *testing.T, s *Store, withVersion bool) {
+	t.Helper()
+	v := s.object("a").snapshot()
+	u, err := s.WriteFile(t.Context(), "a", strings.NewReader("x"))
+	noError(t, err)
+	c := smallCommit("a", v.Sequence+1)
+	c.Incarnation, c.Entries[0].ID.Boot = max(v.Incarnation, 1), s.boot
+	file := storage.File{Name: "f", Size: u.Size, Hash: u.Hash, Time: time.Unix(1, 0), Stamp: c.Stamp}
+	c.Files = []storage.FileChange{{Upload: u.ID, File: file}}
+	if withVersion {
+		c.Version = &storage.Version{Number: v.Head + 1, Time: file.Time, Hash: storage.Hash(nil)}
+	}
+	mustCommit(t, s, c)
+	noError(t, s.round(true))
+}
+
+// stateOnlyArchive returns an archive with two keys and nothing else. The imported object has incarnation 3.
+func stateOnlyArchive(t *testing.T) []byte {
+	t.Helper()
+	s, _ := memStart(t, newMemFS(), fsyncAlways)
+	c := numberedCommit("a", 1)
+	c.Entries = nil
+	mustCommit(t, s, c)
+	var b bytes.Buffer
+	r, err := s.Export(t.Context(), "a")
+	noError(t, err, archive.WriteAfter(&b, archive.After{Incarnation: 3, Sequence: 2}))
+	_, err = b.ReadFrom(r)
+	noError(t, err, r.Close())
+	return b.Bytes()
+}
+
+// TestImportCreatesNoEmptyTables crashes at every operation while importing an object that has only keys. The imported object must have
+// no other folder, not even one of the object that it replaced, and must accept every kind of change.
+func TestImportCreatesNoEmptyTables(t *testing.T) {
+	stateOnly := stateOnlyArchive(t)
+	for name, prepare := range map[string]func(*testing.T, *Store){
+		"new":      func(*testing.T, *Store) {},
+		"instance": func(t *testing.T, s *Store) { commitAllKinds(t, s, false) },
+		"deleted": func(t *testing.T, s *Store) {
+			commitAllKinds(t, s, true)
+			mustCommit(t, s, storage.Commit{Object: "a", Incarnation: 2, Sequence: 2, Stamp: smallCommit("a", 2).Stamp})
+		},
+		"removed": func(t *testing.T, s *Store) {
+			commitAllKinds(t, s, false)
+			mustCommit(t, s, removal(s, "a"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for at := 1; ; at++ {
+				m := newMemFS()
+				s, _ := memStart(t, m, fsyncAlways)
+				prepare(t, s)
+				noError(t, s.flushAll())
+				m.crashAt = m.ops + at
+				_, err := s.Import(t.Context(), "a", bytes.NewReader(stateOnly))
+				for _, f := range []crashMode{lost, mixed} {
+					disk := m.after(f, rand.New(rand.NewPCG(uint64(at), 0)))
+					restarted, _ := memStart(t, disk, fsyncAlways)
+					if err == nil || restarted.object("a").snapshot().Incarnation == 3 {
+						checkStateOnly(t, restarted, disk)
+					}
+				}
+				if !m.crashed() {
+					m.crashAt = 0
+					noError(t, err)
+					checkStateOnly(t, s, m)
+					return
+				}
+			}
+		})
+	}
+}
+
+func checkStateOnly(t *testing.T, s *Store, m *memFS) {
+	t.Helper()
+	noError(t, s.round(true))
+	for k := range allKinds {
+		if names := m.find(k.folder()).list(); k != stateKind && len(names) > 0 {
+			t.Fatalf("%s/ holds %q", k.folder(), names)
+		}
+	}
+	commitAllKinds(t, s, true)
+	m = m.after(lost, nil)
+	s, _ = memStart(t, m, fsyncAlways)
+	o, err := s.Load(t.Context(), "a")
+	noError(t, err)
+	if len(o.State) != 3 || m.find("files/a/f") == nil || m.find("logs/a/log.tsv") == nil || m.find("versions/a/metadata.tsv") == nil {
+		t.Fatalf("the commit after the import is incomplete: %+v", o)
+	}
+	wantLoss(t, s, "")
 }
 
 // TestExportWhileChanging exports an object while it is being changed, flushed and checkpointed. Each archive must be

@@ -64,7 +64,7 @@ func (in *importer) commit() error {
 		return err
 	}
 	r := objectRow{in.tip, tableSizes{
-		base: in.tables[stateKind].Size, versionSlot: in.tables[versionKind].Size, indexSlot: in.tables[fileKind].Size,
+		base: in.tables[stateKind].Size, versionSlot: in.size(versionKind), indexSlot: in.size(fileKind),
 	}}
 	if _, _, err := s.appendLines(objectsTable, text.Seal(appendRow(nil, &r), 0)); err != nil {
 		return err
@@ -123,7 +123,7 @@ func (in *importer) clear() error {
 	return s.syncDamaged()
 }
 
-// placeImport renames an import's folders into place, skipping those that were already renamed.
+// placeImport renames an import's folders into place, skipping those that were not needed or are already renamed.
 func (s *Store) placeImport(name id.Object) error {
 	for k := range allKinds {
 		if err := vfs.UnlessMissing(s.fs.Rename(k.importDir(name), k.dir(name))); err != nil {
