@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"golang.org/x/net/html"
 
@@ -35,6 +36,7 @@ var markdownCases = []struct{ text, want string }{
 	{"[![a](//b)](x:y)", `<a href="//b">a</a>`},
 }
 
+// convertMarkdown returns a text's HTML, and checks that it is within the documented size limit.
 func convertMarkdown(t *testing.T, text string) string {
 	t.Helper()
 	var literal strings.Builder
@@ -44,6 +46,9 @@ func convertMarkdown(t *testing.T, text string) string {
 	r, err := get(t, newFake(), `return html.markdown("`+literal.String()+`")`)
 	if err != nil {
 		t.Fatalf("%.100q: %v", text, err)
+	}
+	if n := utf8.RuneCountInString(text); len(r.Body) > 16*n+256 {
+		t.Errorf("%.100q: %d characters became %d bytes", text, n, len(r.Body))
 	}
 	return string(r.Body)
 }
@@ -67,6 +72,15 @@ func TestMarkdownLimits(t *testing.T) {
 		{rep("_a*", 10000), "<pre>_a*"},
 		{rep("*a*\n\n", 2000), "<p><em>a"},
 		{rep("a|", 4000) + "\n" + rep("-|", 4000) + rep("\na", 8000), "<p>a|a|"},
+		{"[x]:/" + rep("&", 800) + "\n\n" + rep("[x] ", 250), "<pre>[x]:/&amp;"},
+		{"[x]:/" + rep("😀", 1900) + "\n\n" + rep("[x] ", 4), "<pre>[x]"},
+		{rep(rep(">", 30)+"\n\n", 50), "<pre>&gt;"},
+		{rep("|a", 9) + "\n" + rep("|:-:", 9) + rep("\n|||||||||", 200), "<pre>|a"},
+		{rep(`"`, 2000), "<p>&quot;"},
+		{">>> a", "<blockquote>"},
+		{rep("|a", 9) + "\n" + rep("|:-:", 9) + rep("\n"+rep("|x", 9), 200), "<table>"},
+		{"[1]: https://example.com/" + rep("a", 100) + "\n" + rep("\n- See also [1].", 100), "<ul>"},
+		{"<https://example.com/" + rep("茶", 200) + ">", "<p><a "},
 	} {
 		if got := convertMarkdown(t, c.text); !strings.HasPrefix(got, c.prefix) {
 			t.Errorf("%.40q: got %.40q, want the prefix %q", c.text, got, c.prefix)
@@ -79,6 +93,8 @@ func FuzzMarkdown(f *testing.F) {
 	for _, c := range markdownCases {
 		f.Add(c.text)
 	}
+	f.Add("[x]:/" + strings.Repeat("&", 200) + "\n\n" + strings.Repeat("[x] ", 100))
+	f.Add(strings.Repeat(">", 60))
 	allowed := strings.Fields(`html head body p br hr h1 h2 h3 h4 h5 h6 blockquote ul ol ol.start li pre code code.class em strong del
 		a a.href a.title img img.src img.alt img.title table thead tbody tr th th.align td td.align`)
 	nestedLink := regexp.MustCompile(`<a ([^<]|<[^/]|</[^a])*<a `) // the parser would repair this
