@@ -15,6 +15,9 @@ local relay = require "station.login.relay"
 relay("team", "*.teams.example.com") -- passes single sign-on callbacks on to the teams
 
 local function show_form(status, fields)
+  for _, key in ipairs{ "team", "name" } do -- echoing a huge value would exceed the response limit
+    if type(fields[key]) ~= "string" or #fields[key] > 1000 then fields[key] = nil end
+  end
   return html.render(page, fields), status, "text/html"
 end
 
@@ -46,6 +49,12 @@ function POST(request, call)
     fields.error = status == 422 and result.error or "We can't create your team right now. Please try again later."
   end
   return show_form(status, fields)
+end
+
+function test_long_input_is_refused()
+  local long = ("&"):rep(250000)
+  assert(test.request("POST /", { form = { team = long }, visitor = true }).status == 422)
+  assert(test.request("POST /", { form = { team = "acme", name = long }, visitor = true }).status == 422)
 end
 
 function test_each_name_is_given_out_once()
