@@ -141,3 +141,18 @@ func TestBudgetCountsWaitingCalls(t *testing.T) {
 		t.Errorf("got %d bytes in use during the wait, %v; want at least 2 MiB", used, err)
 	}
 }
+
+// TestSizeOfUnchangedVM checks that skipping the measurement of an unchanged VM neither hides memory nor keeps charging for garbage.
+func TestSizeOfUnchangedVM(t *testing.T) {
+	for _, keep := range []string{"kept = s", "list[1] = s", "table.insert(list, s)", "setmetatable(list, {s})", "setfenv(GET, {s})"} {
+		vm := loadWith(t, `local kept, list = nil, {}
+			function GET() local t = {} for i = 1, 20 do t[i] = ("x"):rep(2 ^ 20) end end
+			function PUT() local s = ("x"):rep(2 ^ 20) `+keep+` end`, longTimeLimits())
+		if err := call(t, vm, "GET"); err != nil || !vm.Unchanged() || vm.Size() > 100<<10 {
+			t.Errorf("got size %d and %v after a call that retains nothing", vm.Size(), err)
+		}
+		if err := call(t, vm, "PUT"); err != nil || vm.Size() < 1<<20 {
+			t.Errorf("%s: got size %d and %v, want at least 1 MiB", keep, vm.Size(), err)
+		}
+	}
+}
