@@ -5,7 +5,8 @@
 --   pictures/unused/ID     written when the picture was last uploaded, or removed from an entry
 
 -- try_resize works like image.resize, but returns nil and the error code if the image is invalid.
-local _, _, _, try_resize = ...
+local _, private = ...
+local try_resize = private.try_resize
 
 local declare = require "station.web.declare"
 
