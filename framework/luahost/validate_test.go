@@ -39,8 +39,12 @@ func TestValidate(t *testing.T) {
 		t.Fatalf("found no tests: %v", err)
 	}
 	for _, name := range names {
-		if _, _, err := loadBundled(t, string(source)).Test(t.Context(), newFake(), request("GET"), name); err != nil {
+		vm := loadBundled(t, string(source))
+		if _, _, err := vm.Test(t.Context(), newFake(), request("GET"), name); err != nil {
 			t.Errorf("%s: %v", name, err)
+		}
+		if vm.Lasting.Cause != "" {
+			t.Errorf("%s changes the VM: %+v", name, vm.Lasting)
 		}
 	}
 }

@@ -64,3 +64,22 @@ func scratch(L *lua.LState) int {
 	}
 	return engine.Return(L, s.scratch)
 }
+
+// Limits of cached, whose memory is not charged to the script.
+const (
+	maxCached     = 16
+	maxCachedSize = 2 << 10 // bytes in a key and its value
+)
+
+// cached implements cached(key [, value]), which only bundled modules receive. It stores a string for later calls without changing the VM,
+// and returns the key's string, or "". It may forget any key.
+func cached(L *lua.LState) int {
+	s, key, value := of(L), engine.String(L, 1), L.OptString(2, "")
+	if value != "" && len(key)+len(value) <= maxCachedSize {
+		if s.cached == nil || len(s.cached) == maxCached {
+			s.cached = map[string]string{}
+		}
+		s.cached[strings.Clone(key)] = strings.Clone(value) // a substring would retain the whole string
+	}
+	return engine.Return(L, lua.LString(s.cached[key]))
+}

@@ -21,8 +21,9 @@ route("POST /become", function(request, call) login.enter(call, request.name) en
 route("POST /token", function(_, call) return login.issue(login.user(call)) end)
 route("POST /password", function(_, call) return select(2, login.set_password(call, login.user(call), "correct horse")) end)
 route("POST /renew", function(_, call) login.enter(call, login.user(call), "not checked") end)
+login.send_emails, login.address = true, "https://club.example"
 object.before = function(_, call)
-  login.passwords, login.send_emails, login.address = not state.get("no_passwords"), true, "https://club.example"
+  if state.get("no_passwords") then login.passwords = false end
   login.user(call)
 end
 

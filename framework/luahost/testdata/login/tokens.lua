@@ -110,3 +110,14 @@ function test_revoking_a_token_closes_its_sockets()
   login.remove("ada")
   assert(not other:is_open())
 end
+
+function test_extending_or_ending_a_session_keeps_the_others()
+  local name, day, tokens = '"browsers":{}}', 24 * 60 * 60, {}
+  assert(login.add(name))
+  for i = 1, 3 do tokens[i] = login.issue(name) end
+  test.advance(20 * day)
+  for _, token in ipairs(tokens) do assert(me(token) == name) end
+  send("DELETE /session", "Bearer " .. tokens[2])
+  test.advance(20 * day)
+  assert(me(tokens[1]) == name and me(tokens[2]) == "nobody" and me(tokens[3]) == name)
+end
