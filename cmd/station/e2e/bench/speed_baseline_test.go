@@ -12,7 +12,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var speedBase = flag.String("speed-base", "", "also compare the CPU time per request with that of this `commit`")
+var (
+	speedBase        = flag.String("speed-base", "", "also compare the CPU time per request with that of this `commit`")
+	speedBaseProgram = flag.String("speed-base-program", "", "use this `program` instead of building the commit of -speed-base")
+)
 
 // The maximum CPU time per request, relative to the commit named by -speed-base.
 const (
@@ -23,9 +26,7 @@ const (
 // base compares the performance of the checkout with that of an earlier commit. Each of the two builds runs its own bundled scripts with
 // its own default settings.
 func (r *report) base(t *testing.T) {
-	serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0")
-	serve.Dir = t.TempDir()
-	stations := [2]*stationtest.Station{stationtest.Launch(t, serve), stationtest.LaunchIn(t, t.TempDir())}
+	stations := [2]*stationtest.Station{launchProgram(t, buildCommit(t, *speedBase), t.TempDir()), stationtest.LaunchIn(t, t.TempDir())}
 	for _, c := range []struct {
 		what    string
 		traffic traffic
@@ -44,9 +45,20 @@ func (r *report) base(t *testing.T) {
 	}
 }
 
+// launchProgram is like stationtest.LaunchIn, but runs another build of the station.
+func launchProgram(t *testing.T, program, work string) *stationtest.Station {
+	t.Helper()
+	serve := exec.Command(program, "serve", "--listen", "127.0.0.1:0")
+	serve.Dir = work
+	return stationtest.Launch(t, serve)
+}
+
 // buildCommit builds the station at a commit of this repository and returns the path of the binary.
 func buildCommit(t *testing.T, commit string) string {
 	t.Helper()
+	if *speedBaseProgram != "" {
+		return *speedBaseProgram
+	}
 	dir := t.TempDir()
 	for _, args := range [][]string{
 		{"git", "clone", "--quiet", "--shared", "--no-checkout", stationtest.Root, "."},

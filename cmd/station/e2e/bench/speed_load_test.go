@@ -220,11 +220,12 @@ func sendOver(ctx context.Context, url string, w traffic, n int) (took []time.Du
 // caller is a single connection that reconnects after an error. Unlike net/http, it never resends a GET when a kept-alive connection
 // was closed.
 type caller struct {
-	addr string
-	host string // the Host header; empty for addr
-	conn net.Conn
-	in   *bufio.Reader
-	sent bool // whether the station might have received the last request
+	addr   string
+	host   string // the Host header; empty for addr
+	header string // further header lines, each ending in CRLF
+	conn   net.Conn
+	in     *bufio.Reader
+	sent   bool // whether the station might have received the last request
 }
 
 // call sends a request and reads the response.
@@ -245,7 +246,7 @@ func (c *caller) call(r request) (status int, body []byte, err error) {
 	if err := c.conn.SetDeadline(time.Now().Add(stationtest.Patience)); err != nil {
 		return 0, nil, err
 	}
-	text := r.method + " " + r.path + " HTTP/1.1\r\nHost: " + cmp.Or(c.host, c.addr) + "\r\n"
+	text := r.method + " " + r.path + " HTTP/1.1\r\nHost: " + cmp.Or(c.host, c.addr) + "\r\n" + c.header
 	if r.method == http.MethodPost {
 		text += "Content-Type: application/json\r\nContent-Length: " + strconv.Itoa(len(r.body)) + "\r\n"
 	}

@@ -6,10 +6,12 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,9 +21,9 @@ import (
 
 // report collects the results of TestSpeed as Markdown.
 type report struct {
-	rows      strings.Builder
-	siteTable string
-	missed    []string
+	rows     strings.Builder
+	sections map[string]string // the tables of cases that have their own section, by heading
+	missed   []string
 }
 
 // missTarget fails TestSpeed once the results have been published. A slow result is still a valid one.
@@ -55,12 +57,12 @@ func (r *report) row(t *testing.T, what, result, p99, cpu string) {
 // end logs the tables and reports the missed targets. If -speed-file is set and every run was valid, it writes the tables there.
 func (r *report) end(t *testing.T) {
 	t.Helper()
-	if *speedFile != "" && r.siteTable == "" && r.rows.Len() == 0 {
+	if *speedFile != "" && len(r.sections) == 0 && r.rows.Len() == 0 {
 		t.Fatalf("%s was not updated, because no case produced a result", *speedFile)
 	}
 	machine := machineText() // before publishing makes the checkout dirty
-	if r.siteTable != "" {
-		publish(t, "## Results for a small site\n", r.siteTable)
+	for _, heading := range slices.Sorted(maps.Keys(r.sections)) {
+		publish(t, "## "+heading+"\n", r.sections[heading])
 	}
 	if r.rows.Len() > 0 {
 		text := fmt.Sprintf("%s. Medians of %d runs of %v each, with load from %s.\n\n",

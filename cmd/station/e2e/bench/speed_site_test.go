@@ -72,13 +72,6 @@ func newSiteData(t *testing.T) siteData {
 		}
 		return "A" + string(text[2:]) + "."
 	}
-	encode := func(v map[string]any) string {
-		text, err := json.Marshal(v)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return string(text)
-	}
 	var invoices []any
 	for n := 1; n <= 1000; n++ {
 		invoice := map[string]any{
@@ -94,8 +87,8 @@ func newSiteData(t *testing.T) siteData {
 		invoices = append(invoices, invoice)
 	}
 	return siteData{
-		invoices: encode(map[string]any{"items": invoices}),
-		ticket:   encode(map[string]any{"title": prose(40), "email": "ada@example.com", "priority": 3, "body": prose(890)}),
+		invoices: jsonText(t, map[string]any{"items": invoices}),
+		ticket:   jsonText(t, map[string]any{"title": prose(40), "email": "ada@example.com", "priority": 3, "body": prose(890)}),
 		files:    map[string]string{"app.js": prose(100_000), "large.bin": prose(testenv.Size(1_000_000, 20_000_000))},
 	}
 }
@@ -152,11 +145,12 @@ func (r *report) site(t *testing.T) {
 			}
 		}
 	}
-	r.siteTable = fmt.Sprintf("%s. Medians of %d rounds of %v per server, with load from %s.\n\n%s\n%s\n",
+	table := fmt.Sprintf("%s. Medians of %d rounds of %v per server, with load from %s.\n\n%s\n%s\n",
 		machineText()+strings.Join(versions, ""), *speedRuns, *speedTime/2, generatorName(*speedTime/2), head, rule)
 	for _, c := range cases {
-		r.siteTable += fmt.Sprintf("| `%s` | %s | %d |%s\n", c.name, c.what, c.connections, r.compareServers(t, c, servers))
+		table += fmt.Sprintf("| `%s` | %s | %d |%s\n", c.name, c.what, c.connections, r.compareServers(t, c, servers))
 	}
+	r.sections["Results for a small site"] = table
 }
 
 // compareServers loads the servers in random order, and returns one table cell per server.
@@ -241,9 +235,9 @@ func startSiteServers(t *testing.T, data siteData) []siteServer {
 		servers = append(servers, startWorkerd(t, work))
 	}
 	if *pocketBasePath != "" {
-		work, addr := t.TempDir(), stationtest.FreeAddress(t)
+		work := t.TempDir()
 		copySite(t, "pocketbase", filepath.Join(work, "pb_hooks"), peerFiles(t, data, "exports.report = report;"))
-		s := startPeer(t, "PocketBase", *pocketBasePath, work, addr, "--http", addr, "--dir", filepath.Join(work, "data"), "--dev=false")
+		s := startPocketBase(t, work)
 		s.paths = map[string]string{
 			"/list":    "/api/collections/invoices/records?perPage=100&sort=-n&skipTotal=1",
 			"/tickets": "/api/collections/tickets/records",
@@ -252,9 +246,7 @@ func startSiteServers(t *testing.T, data siteData) []siteServer {
 	}
 	if *speedBase != "" {
 		servers = append(servers, station("base", ", base commit "+*speedBase, func(work string) *stationtest.Station {
-			serve := exec.Command(buildCommit(t, *speedBase), "serve", "--listen", "127.0.0.1:0")
-			serve.Dir = work
-			return stationtest.Launch(t, serve)
+			return launchProgram(t, buildCommit(t, *speedBase), work)
 		}))
 	}
 	return servers
@@ -289,6 +281,11 @@ func copySite(t *testing.T, server, dir string, files map[string]string) {
 func startWorkerd(t *testing.T, work string) siteServer {
 	addr := stationtest.FreeAddress(t)
 	return startPeer(t, "workerd", *workerdPath, work, addr, "config.capnp", "--socket-addr=http="+addr)
+}
+
+func startPocketBase(t *testing.T, work string) siteServer {
+	addr := stationtest.FreeAddress(t)
+	return startPeer(t, "PocketBase", *pocketBasePath, work, addr, "--http", addr, "--dir", filepath.Join(work, "data"), "--dev=false")
 }
 
 // startPeer runs "program serve" in the folder work, and waits until it serves the site at addr.

@@ -33,7 +33,7 @@ var postgresCases func(*testing.T, *report)
 // TestSpeed benchmarks a station with default settings, using a new station for each case. A response other than 200, or a count that does
 // not match the responses, fails the case and omits it from the results.
 func TestSpeed(t *testing.T) {
-	r := &report{}
+	r := &report{sections: map[string]string{}}
 	plain := startBare(t)
 	t.Run("hello", func(t *testing.T) {
 		s := stationtest.StartWithScripts(t)
@@ -67,6 +67,8 @@ func TestSpeed(t *testing.T) {
 	t.Run("nested", r.nested)
 	t.Run("sockets", r.sockets)
 	t.Run("site", r.site)
+	t.Run("app", r.app)
+	t.Run("records", r.records)
 	t.Run("many", r.many)
 	t.Run("fanout", r.fanout)
 	t.Run("forwarded", r.forwarded)

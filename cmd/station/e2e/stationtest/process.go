@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // ResidentBytes returns a process's resident memory size, or 0 if the size is unknown.
@@ -69,20 +71,13 @@ func WorkDirWith(t *testing.T, scripts ...string) string {
 
 // CPUTime returns the CPU time that the processes have used, or 0 if the system does not report it.
 func CPUTime(pids map[string]int) (sum time.Duration) {
-	const tick = 10 * time.Millisecond // USER_HZ is 100 on every Linux platform that Go supports
 	for _, pid := range pids {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
+		clock := int32(^pid<<3 | 2) // as clock_getcpuclockid(3) computes it on Linux; /proc would round to 10 ms
+		var used unix.Timespec
+		if err := unix.ClockGettime(clock, &used); err != nil {
 			return 0
 		}
-		f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-		for _, ticks := range f[11:13] { // user and system time
-			n, err := strconv.ParseInt(ticks, 10, 64)
-			if err != nil {
-				return 0
-			}
-			sum += time.Duration(n) * tick
-		}
+		sum += time.Duration(used.Nano())
 	}
 	return sum
 }

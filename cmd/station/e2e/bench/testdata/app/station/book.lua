@@ -1,0 +1,4 @@
+object.access = "public"
+object.instances = { max = 10 }
+
+require "api"
