@@ -146,7 +146,7 @@ func TestQueriesPerToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := withRows(t, invoices...)
 		greedy, other := bearer(s.newToken("greedy", "read", "")), bearer(s.newToken("other", "read", ""))
-		slots, finish := s.Handler.(*frontend).queries, make(chan error)
+		slots, finish := s.Handler.(*frontend).queries, make(chan struct{})
 		for range 2 * maxQueries {
 			go func() {
 				release, _ := slots.Acquire(t.Context(), queryShares("greedy")...)

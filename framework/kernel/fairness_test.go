@@ -188,7 +188,9 @@ func TestLoadKeepsOrder(t *testing.T) {
 		for name := range strings.FieldsSeq(order) {
 			last = s.visit(visitors['f'], "book", "POST", name)
 		}
-		<-last
+		if err := <-last; err != nil {
+			t.Fatal(err)
+		}
 		s.wantOrder(t, order)
 	})
 }

@@ -95,3 +95,16 @@ func TestForwardedProto(t *testing.T) {
 		}
 	}
 }
+
+func TestClientKey(t *testing.T) {
+	for addr, want := range map[string]string{
+		"192.0.2.1":          "192.0.2.1",
+		"::ffff:192.0.2.1":   "192.0.2.1",
+		"64:ff9b::192.0.2.1": "192.0.2.1",
+		"2001:db8:0:1::2":    "2001:db8:0:1::",
+	} {
+		if got := transport.ClientKey(netip.MustParseAddr(addr)); got.String() != want {
+			t.Errorf("ClientKey(%s) = %s, want %s", addr, got, want)
+		}
+	}
+}

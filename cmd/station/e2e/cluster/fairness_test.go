@@ -3,13 +3,13 @@
 package cluster_test
 
 import (
-	"sync/atomic"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"

@@ -74,7 +74,7 @@ const (
 // cached implements cached(key [, value]), which only bundled modules receive. It stores a string for later calls without changing the VM,
 // and returns the key's string, or "". It may forget any key.
 func cached(L *lua.LState) int {
-	s, key, value := of(L), engine.String(L, 1), L.OptString(2, "")
+	s, key, value := of(L), engine.String(L, 1), engine.OptString(L, 2, "")
 	if value != "" && len(key)+len(value) <= maxCachedSize {
 		if s.cached == nil || len(s.cached) == maxCached {
 			s.cached = map[string]string{}
