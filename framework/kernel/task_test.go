@@ -68,6 +68,8 @@ func TestFreeMailboxUsesCallersGoroutine(t *testing.T) {
 		}
 		return alone
 	}
+	runs("c") // loading the object also uses the mailbox
+	testenv.Until(t, "the mailbox is free", func() bool { return !s.Busy("c") })
 	if !runs("c") {
 		t.Error("the task of a free object ran on another goroutine")
 	}
