@@ -28,6 +28,9 @@ func (x backupHandler) listBackups(ctx context.Context, _ id.Object, p args) (*a
 		all.Backups = slices.DeleteFunc(all.Backups, func(b schedule.Backup) bool { return b.Time.After(at) && !schedule.IsReplaced(b.ID) })
 	}
 	list, backups := &apitypes.BackupList{Backups: convertAll(all.Backups, toBackup), Unreadable: all.Unreadable}, all.Scheduled()
+	if all.Recoverable != nil {
+		list.Recoverable = convertAll(all.Recoverable, toTimeRange)
+	}
 	if selects {
 		found, err := x.BackupSchedule.Find(x.req.r.Context(), backups, only)
 		if err != nil {
@@ -55,6 +58,22 @@ func toBackup(b *schedule.Backup) apitypes.Backup {
 	}
 }
 
+func toTimeRange(r *schedule.Range) apitypes.TimeRange {
+	return apitypes.TimeRange{From: apitypes.Time(r.From), Until: apitypes.Time(r.Until)}
+}
+
+func toContinuous(s *schedule.Status) *apitypes.ContinuousBackup {
+	if s.Continuous == nil {
+		return nil
+	}
+	return &apitypes.ContinuousBackup{
+		IntervalSeconds: s.Settings.SyncInterval.Seconds(),
+		Protected:       s.Continuous.Protected,
+		LagSeconds:      s.Continuous.Lag.Seconds(),
+		Recoverable:     convertAll(s.Continuous.Recoverable, toTimeRange),
+	}
+}
+
 // backupStatus serves GET /api/backups/status.
 func (x backupHandler) backupStatus(ctx context.Context, _ id.Object, _ args) (*apitypes.BackupStatus, error) {
 	s := x.BackupSchedule.Status(ctx)
@@ -68,6 +87,7 @@ func (x backupHandler) backupStatus(ctx context.Context, _ id.Object, _ args) (*
 		VerifiedAt:   apitypes.Time(s.Verified),
 		BackupError:  s.BackupError,
 		VerifyError:  s.VerifyError,
+		Continuous:   toContinuous(&s),
 	}
 	if s.Last != nil {
 		status.LastGood = new(toBackup(s.Last))

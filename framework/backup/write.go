@@ -17,15 +17,19 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Format is the version of the backup format. This package also reads format 1, which has no selections and is not a consistent cut.
-const Format = 2
+// Format is the version of the backup format. This package also reads format 2, which has no images, and format 1, which has no
+// selections and is not a consistent cut.
+const Format = 3
 
 // Entry names, in the order in which they appear in a backup. DESIGN.md describes the entries.
 const (
 	formatEntry      = "format"
+	machineEntry     = "station.json"
+	internalFolder   = "internal"
 	objectsFolder    = "objects"
 	modulesFolder    = "modules"
 	abortedEntry     = "ABORTED" // ends a section that must be ignored
+	metadataEntry    = "storage.json"
 	deploymentsEntry = "deployments.json"
 	manifestEntry    = "manifest.json"
 	checksumEntry    = "sha256"
@@ -39,7 +43,7 @@ const (
 
 // section identifies the tar entries of one object or module. A section contains the same entries as an export, placed under a folder.
 type section struct {
-	folder string // objectsFolder or modulesFolder
+	folder string // objectsFolder, modulesFolder or internalFolder
 	id     id.Object
 }
 

@@ -15,12 +15,14 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+const domainsFile = "domains.json"
+
 func (s *Server) createDomains() part {
 	o := domains.Options{
 		Sites: s.Sources.Sites, Claims: s.Instances, LookupTXT: domains.Resolver(s.config.DNS).LookupTXT, Domain: s.Domain, Log: s.log,
 	}
 	if s.config.Data != "" {
-		o.File = filepath.Join(s.config.Data, "domains.json")
+		o.File = filepath.Join(s.config.Data, domainsFile)
 	}
 	s.Domains = domains.New(o)
 	hostsAt := rpc.Register(s.peers, "/domains", func(context.Context, id.Station, struct{}) ([]string, error) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup/recovery"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/framework/services/scheduler"
@@ -84,7 +85,14 @@ func (s *Server) startJobs(ctx context.Context) (stop func()) {
 
 // checkJobs reports the jobs that are disabled, paused, failed or late.
 func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
-	if s.Jobs.Disabled {
+	if s.config.Recovery.Stage == recovery.Rehearsal {
+		all = append(all, health.Reason{
+			Kind:    health.ReasonJobsOff,
+			Grade:   health.Warning,
+			Problem: "The station was recovered and is in rehearsal, so jobs, outgoing requests, emails and backups are disabled.",
+			Advice:  `To replace the old server, stop both stations, and run "station recover --take-over" in this station's folder.`,
+		})
+	} else if s.Jobs.Disabled {
 		all = append(all, health.Reason{
 			Kind:    health.ReasonJobsOff,
 			Grade:   health.Warning,

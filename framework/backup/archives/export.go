@@ -127,6 +127,12 @@ type archivedModule struct {
 	text   []byte
 }
 
+// SkipModules returns the part of an archive that storage has exported.
+func SkipModules(r io.Reader) (io.Reader, error) {
+	_, rest, err := readModules(r)
+	return rest, err
+}
+
 // readModules reads the modules at the start of an archive and returns a reader for the remaining data.
 func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err error) {
 	var taken bytes.Buffer

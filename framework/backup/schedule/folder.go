@@ -128,7 +128,12 @@ func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 // usable returns the free disk space beyond the reserve, in bytes.
 func (f *localFolder) usable(ctx context.Context) (int64, error) {
 	disk, err := f.measure(ctx, f.path)
-	return int64(disk.Free) - int64(min(f.minFree, disk.Total/10)), err
+	return Room(disk, f.minFree), err
+}
+
+// Room returns the free space beyond the reserve that Settings.MinFree describes, in bytes. It can be negative.
+func Room(disk health.Disk, minFree uint64) int64 {
+	return int64(disk.Free) - int64(min(minFree, disk.Total/10))
 }
 
 func (f *localFolder) open(_ context.Context, id string) (io.ReadCloser, error) {

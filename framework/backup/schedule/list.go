@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup/logship"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -22,6 +23,9 @@ const peerListTimeout = 10 * time.Second
 type Listing struct {
 	Backups    []Backup `json:"backups"`
 	Unreadable []string `json:"unreadable"` // a sentence for each station or snapshot that is missing from the list
+
+	Recoverable []Range                   `json:"-"` // oldest first; empty without a log
+	Streams     map[string]logship.Extent `json:"-"` // by name, including those without a backup
 }
 
 // Scheduled returns the backups that are not in ReplacedFolder.
@@ -67,7 +71,10 @@ func (s *Scheduler) list(ctx context.Context, scheduled bool) (Listing, error) {
 		return all, nil
 	}
 	r, err := decode(s.Table.Records()) // after the listing, so that it has the series of a backup that has just been saved
-	all.Backups = r.annotate(all.Backups)
+	all.Backups = s.annotate(&r, all.Backups)
+	if c := s.continuous(all.Recoverable); c != nil {
+		all.Recoverable = c.Recoverable
+	}
 	return all, err
 }
 
@@ -84,7 +91,8 @@ func (s *Scheduler) listHere(ctx context.Context, _ id.Station, q listQuery) (Li
 		if err != nil {
 			return Listing{}, unreadable(s.To, err)
 		}
-		all = Listing{append(all.Backups, found.Backups...), append(all.Unreadable, found.Unreadable...)}
+		found.Backups, found.Unreadable = append(all.Backups, found.Backups...), append(all.Unreadable, found.Unreadable...)
+		all = found
 	}
 	for i := range all.Backups {
 		all.Backups[i].Station = s.Station

@@ -31,9 +31,10 @@ var systemVariables = []string{
 var secretName = regexp.MustCompile(`PASS|SECRET|KEY|TOKEN|SAS`)
 
 // IsCredential reports whether an environment variable holds a password or key that the station passes to restic.
-func IsCredential(name string) bool { return configuresRestic(name) && secretName.MatchString(name) }
+func IsCredential(name string) bool { return ConfiguresRestic(name) && secretName.MatchString(name) }
 
-func configuresRestic(name string) bool {
+// ConfiguresRestic reports whether an environment variable is one of restic or its backends.
+func ConfiguresRestic(name string) bool {
 	return slices.ContainsFunc(resticPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
@@ -61,7 +62,7 @@ func (r *restic) command(ctx context.Context, args ...string) *process {
 	}
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
-		if slices.Contains(systemVariables, name) || configuresRestic(name) && !strings.HasPrefix(name, "RESTIC_REPOSITORY") {
+		if slices.Contains(systemVariables, name) || ConfiguresRestic(name) && !strings.HasPrefix(name, "RESTIC_REPOSITORY") {
 			p.Env = append(p.Env, variable)
 		}
 		if IsCredential(name) && value != "" {
@@ -90,7 +91,7 @@ func (p *process) start() error {
 	case errors.Is(p.Err, exec.ErrNotFound):
 		err = errors.New("restic is not installed or is not on the station's PATH. Install restic 0.14 or later")
 	case os.Getenv("RESTIC_PASSWORD")+os.Getenv("RESTIC_PASSWORD_FILE")+os.Getenv("RESTIC_PASSWORD_COMMAND") == "":
-		err = errors.New("the repository's password is missing. Set the RESTIC_PASSWORD environment variable and restart the station")
+		err = errors.New("the repository's password is missing. Set the RESTIC_PASSWORD environment variable, and start again")
 	default:
 		err = p.Start()
 	}

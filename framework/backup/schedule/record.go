@@ -13,8 +13,8 @@ import (
 
 const recordKey = "schedule"
 
-// record is the scheduler's durable state. It is stored with the station's data and is not included in backups, so it is lost if and only
-// if that data is lost.
+// record is the scheduler's durable state. It is stored with the station's data and a restore does not bring it back, so it is lost if
+// that data is lost. Only a recovery preserves it.
 type record struct {
 	// Series is a random ID that identifies the latest backup made from this station's data; see nextSeries.
 	Series string `json:"series"`
@@ -26,6 +26,9 @@ type record struct {
 	Damaged  []string  `json:"damaged,omitzero"`  // IDs of backups
 
 	Displaced time.Time `json:"displaced,omitzero"` // the time of the newest backup that was deleted to make room; see isShort
+
+	TookOver time.Time `json:"took_over,omitzero"` // the Options.TookOver that has been carried out
+	Unlocked time.Time `json:"unlocked,omitzero"`  // when that removed the repository's locks
 }
 
 // annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last.
@@ -103,16 +106,16 @@ func (s *Scheduler) nextSeries(ctx context.Context, r record, backups []Backup) 
 	return next.Series
 }
 
-// inherit adopts the given backups as this station's own and starts a new series for later backups. If the station that made the adopted
+// inherit returns a record that adopts the given backups and starts a new series for later backups. If the station that made the adopted
 // backups is still running, it sees the new series as foreign, pauses its schedule and raises an alert.
-func (s *Scheduler) inherit(ctx context.Context, backups []Backup) error {
-	r := record{Series: newSeries()}
+func (r *record) inherit(backups []Backup) record {
+	next := record{Series: newSeries(), TookOver: r.TookOver, Unlocked: r.Unlocked}
 	for _, b := range backups {
-		if !slices.Contains(r.Inherited, b.Series) {
-			r.Inherited = append(r.Inherited, b.Series)
+		if !slices.Contains(next.Inherited, b.Series) {
+			next.Inherited = append(next.Inherited, b.Series)
 		}
 	}
-	return s.store(ctx, r)
+	return next
 }
 
 func (s *Scheduler) store(ctx context.Context, r record) error {

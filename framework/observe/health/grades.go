@@ -73,6 +73,7 @@ const (
 	ReasonDeploy      ReasonKind = "deployment"  // a station has not been able to finish a deployment
 	ReasonRestore     ReasonKind = "restore"     // a restore has deleted an object and has not imported its replacement
 	ReasonBackup      ReasonKind = "backup"      // scheduled backups fail, are overdue or are damaged
+	ReasonBackupLag   ReasonKind = "backup_lag"  // changes would be lost with the server
 	ReasonLoad        ReasonKind = "load"        // an object's live script does not load
 	ReasonFull        ReasonKind = "full"        // an object's state or files are close to a limit
 	ReasonErrors      ReasonKind = "errors"      // calls to an object are failing

@@ -31,8 +31,13 @@ var backupSettings = plugin.Schema{
 		Doc: "How long backups are kept. After an outage, older backups are kept until there are enough new ones to replace them.",
 	},
 	{
+		Name: "sync_interval", Type: plugin.String, Default: "1s",
+		Doc: `How often a standalone station uploads its latest changes to an S3 destination, from "1s" to "1h". With "off", ` +
+			`there is no such log, backups contain no tokens, settings or secrets, and "station recover" cannot use them.`,
+	},
+	{
 		Name: "min_free", Type: plugin.String, Default: "5GiB",
-		Doc: "The disk space that a backup to a folder must leave free. " +
+		Doc: "The disk space that a backup to a folder, and the files that wait for an S3 destination, must leave free. " +
 			"The station uses this value or 10% of the disk, whichever is smaller.",
 	},
 }
@@ -51,6 +56,12 @@ func (l *loader) backup(file *hclsyntax.Body) {
 	}
 	s := schedule.Settings{To: b.destination(), Every: values.Duration("every"), Keep: values.Duration("keep")}
 	s.MinFree = uint64(b.size("min_free"))
+	if text := b.text("sync_interval"); text != "off" {
+		s.SyncInterval, err = time.ParseDuration(text)
+		if err != nil || s.SyncInterval < time.Second || s.SyncInterval > time.Hour {
+			b.invalid(b.given["sync_interval"], `The sync_interval option is %q; it must be "off" or from "1s" to "1h".`, cut(text))
+		}
+	}
 	at := slices.IndexFunc(file.Blocks, func(b *hclsyntax.Block) bool { return b.Type == backupBlock })
 	switch {
 	case len(l.problems) > before: // more messages would only add noise

@@ -84,7 +84,7 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery, only toke
 func (a *Admin) DisabledReason() string {
 	switch {
 	case a.Disabled:
-		return "Jobs, outgoing requests and email are disabled because the station was started with no_jobs."
+		return "Jobs, outgoing requests and email are disabled because the station was started with no_jobs or is in rehearsal."
 	case !a.HasLeader():
 		return "Jobs are paused until this station can reach the cluster's leader."
 	}

@@ -117,7 +117,7 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 	if at == "" {
 		return nil, cli.Usage(`--backup is empty; use a time, a backup's ID or "latest"`)
 	}
-	t, notTime := parseTime(at, time.Now())
+	t, notTime := ParseTime(at, time.Now())
 	if notTime == nil {
 		path = query(path, "at", t.UTC().Format(time.RFC3339Nano))
 	}

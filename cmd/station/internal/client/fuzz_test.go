@@ -47,7 +47,7 @@ func FuzzTime(f *testing.F) {
 	}
 	now := time.Date(2026, 10, 25, 12, 0, 0, 0, zone)
 	f.Fuzz(func(t *testing.T, text string) {
-		at, err := parseTime(text, now)
+		at, err := ParseTime(text, now)
 		if _, isAge := parseDuration(text); isAge && (err != nil || at.After(now)) {
 			t.Errorf("the age %q results in %v (%v)", text, at, err)
 		}
@@ -55,7 +55,7 @@ func FuzzTime(f *testing.F) {
 			return
 		}
 		printed := at.Format(localLayout)
-		if again, err := parseTime(printed, now); err != nil || !again.Equal(at.Truncate(time.Millisecond)) {
+		if again, err := ParseTime(printed, now); err != nil || !again.Equal(at.Truncate(time.Millisecond)) {
 			t.Errorf("%q is printed as %s, which results in %v (%v)", text, printed, again, err)
 		}
 	})

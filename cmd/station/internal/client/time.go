@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// localLayout formats a time with its UTC offset, in a form that parseTime accepts.
+// localLayout formats a time with its UTC offset, in a form that ParseTime accepts.
 const localLayout = "2006-01-02T15:04:05.000Z07:00"
 
-// parseTime parses an age such as 90m, or a time of day with an optional date and an optional UTC offset. A missing date or time zone is
+// ParseTime parses an age such as 90m, or a time of day with an optional date and an optional UTC offset. A missing date or time zone is
 // taken from now. It rejects a local time that is skipped or repeated by a daylight saving time change.
-func parseTime(text string, now time.Time) (time.Time, error) {
+func ParseTime(text string, now time.Time) (time.Time, error) {
 	if age, ok := parseDuration(text); ok {
 		return now.Add(-age), nil
 	}

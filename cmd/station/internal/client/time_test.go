@@ -29,13 +29,13 @@ func TestParseTime(t *testing.T) {
 		"25:00":                         "use a time such as",
 		"":                              "use a time such as",
 	} {
-		at, err := parseTime(text, now)
+		at, err := ParseTime(text, now)
 		got := at.UTC().Format(time.RFC3339Nano)
 		if err != nil {
 			got = err.Error()
 		}
 		if !strings.Contains(got, want) {
-			t.Errorf("parseTime(%q) = %s, want %s", text, got, want)
+			t.Errorf("ParseTime(%q) = %s, want %s", text, got, want)
 		}
 	}
 }

@@ -1,0 +1,199 @@
+package schedule
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/backup/logship"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/metrics"
+)
+
+// This file connects the backups to the log that follows them. See the DESIGN.md of package logship.
+
+const (
+	// Health reports a bucket that is this far behind, in addition to the interval between uploads.
+	lagWarning  = 10 * time.Second
+	lagCritical = time.Minute
+
+	// rivalInterval is how often a station that writes looks for changes to the repository.
+	rivalInterval = time.Minute
+	// lockLifetime is how long a restic process may go on after it has lost its lock.
+	lockLifetime = 30 * time.Minute
+
+	// A stream can end again and again, for example on a full disk. These values limit the backups that follow.
+	renewalInterval = 10 * time.Minute
+	renewalBurst    = 10
+)
+
+// Range is a period of which every moment can be recovered.
+type Range struct {
+	From, Until time.Time
+	Stream      string
+}
+
+// Continuous describes a station's log.
+type Continuous struct {
+	Protected   bool          // see logship.Status
+	Lag         time.Duration // the age of the oldest change that may be unrecoverable; zero if there is none
+	Recoverable []Range       // oldest first
+}
+
+// ranges returns the period that each stream covers, oldest first.
+func ranges(backups []Backup, streams map[string]logship.Extent) (all []Range) {
+	for name, extent := range streams {
+		r := Range{Until: extent.Until, Stream: name}
+		for _, b := range backups {
+			if b.Log.Stream == name && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
+				r.From = b.Log.Time
+			}
+		}
+		if !r.From.IsZero() && !r.From.After(r.Until) {
+			all = append(all, r)
+		}
+	}
+	slices.SortFunc(all, func(a, b Range) int { return a.Until.Compare(b.Until) })
+	return all
+}
+
+// continuous returns nil unless the station writes a log. It extends the listed ranges by the uploads since the listing.
+func (s *Scheduler) continuous(listed []Range) *Continuous {
+	if s.Recorder == nil {
+		return nil
+	}
+	log := s.Recorder.Status()
+	c := &Continuous{Protected: log.Protected, Recoverable: slices.Clone(listed)}
+	complete := time.Now()
+	if !log.Since.IsZero() {
+		c.Lag, complete = time.Since(log.Since), log.Shipped
+	}
+	for i, r := range listed {
+		if r.Stream == log.Stream && complete.After(r.Until) {
+			c.Recoverable[i].Until = complete
+		}
+	}
+	return c
+}
+
+// annotate is like record.annotate. A backup is also foreign if its log has changes that this station lacks.
+func (s *Scheduler) annotate(r *record, found []Backup) []Backup {
+	backups := r.annotate(found)
+	if s.Recorder == nil {
+		return backups
+	}
+	behind := s.Recorder.Status().Behind
+	if i := slices.IndexFunc(backups, func(b Backup) bool { return behind != "" && b.Log.Stream == behind }); i >= 0 {
+		for i := range backups[:i+1] { // the newer ones have no log
+			backups[i].Foreign = !IsReplaced(backups[i].ID)
+		}
+	}
+	return backups
+}
+
+// reconcile tells the log which backups exist. They must be annotated.
+func (s *Scheduler) reconcile(ctx context.Context, backups []Backup) {
+	var streams []string
+	for _, b := range backups {
+		if b.hasLog() {
+			streams = append(streams, b.Log.Stream)
+		}
+	}
+	s.Recorder.Reconcile(ctx, streams, isPaused(backups))
+}
+
+func (b *Backup) hasLog() bool { return b.Log.Stream != "" && b.State != Damaged }
+
+func (s *Scheduler) isUnprotected() bool { return s.Recorder != nil && !s.Recorder.Status().Protected }
+
+// watchRepository causes a new listing if the snapshots have changed: another station may have taken over, or the backups that the log
+// depends on may be gone. An idle station makes no requests.
+func (s *Scheduler) watchRepository(ctx context.Context, now time.Time) {
+	if s.Recorder == nil || now.Sub(s.watched) < rivalInterval || s.Recorder.Status().Shipped.Before(s.watched.Add(-s.SyncInterval)) {
+		return
+	}
+	s.watched = now
+	ids, err := s.Recorder.Bucket.Snapshots(ctx)
+	if err == nil && !slices.Equal(ids, s.snapshots) { // health reports a bucket that does not respond to uploads
+		s.snapshots = ids
+		s.update(func() { s.stale = true })
+	}
+}
+
+// takeOver adopts the backups of the server that this station has replaced, and removes the locks that it may have left. It does nothing
+// if another station has made a backup since the operator's command.
+func (s *Scheduler) takeOver(ctx context.Context, r record, backups []Backup) (record, error) {
+	if s.TookOver.IsZero() || s.TookOver.Equal(r.TookOver) || isPaused(backups) && backups[0].Time.After(s.TookOver) {
+		return r, nil
+	}
+	r.TookOver = s.TookOver
+	if repository, ok := s.dest.(*restic); ok && len(backups) > 0 {
+		if err := repository.command(ctx, "unlock", "--remove-all").run(); err != nil {
+			return r, err
+		}
+		r.Unlocked = time.Now()
+	}
+	r = r.inherit(backups)
+	return r, s.store(ctx, r)
+}
+
+// lagReasons reports the changes that would be lost with the server, whatever the cause.
+func (s *Scheduler) lagReasons() []health.Reason {
+	if s.Recorder == nil {
+		return nil
+	}
+	log := s.Recorder.Status()
+	lag := time.Since(log.Since)
+	r := health.Reason{Kind: health.ReasonBackupLag, Grade: health.Warning, Since: log.Since}
+	switch {
+	case !log.Protected:
+		r.Problem = fmt.Sprintf("New changes are unprotected until the next backup to %s has finished.", Redact(s.To))
+		r.Advice = `The station starts that backup by itself. To retry it now, run "station backup create".`
+	case !log.Since.IsZero() && lag > lagWarning+s.SyncInterval:
+		r.Problem = fmt.Sprintf("The backup in %s lacks the changes of the last %s.", Redact(s.To), health.Duration(lag))
+		r.Advice = "Check the bucket and the connection to it. The station keeps retrying."
+	default:
+		return nil
+	}
+	if log.Err != nil {
+		r.Problem += " Cause: " + describe(log.Err)
+	}
+	if lag > lagCritical+s.SyncInterval {
+		r.Grade = health.Critical
+	}
+	return []health.Reason{r}
+}
+
+func (c *Continuous) addMetrics(page *metrics.Page) {
+	protected := 0.0
+	if c.Protected {
+		protected = 1
+	}
+	page.Gauge("station_backup_protected", "Whether new changes can be recovered once they are uploaded.", protected)
+	page.Gauge("station_backup_lag_seconds", "Age of the oldest change that cannot be recovered yet, in seconds.", c.Lag.Seconds())
+	if n := len(c.Recoverable); n > 0 {
+		r := c.Recoverable[n-1]
+		page.Gauge("station_backup_recoverable_from_seconds", "Unix time at which the newest recoverable period starts.", float64(r.From.Unix()))
+		page.Gauge("station_backup_recoverable_until_seconds", "Unix time at which that period ends.", float64(r.Until.Unix()))
+	}
+}
+
+// Reader reads a destination without a running station. It never writes to the destination.
+type Reader struct{ dest destination }
+
+// NewReader returns a Reader for a folder or a restic repository.
+func NewReader(to string) Reader { return Reader{newDestination(Settings{To: to})} }
+
+// List returns the backups, newest first. Backup.Foreign has no meaning.
+func (r Reader) List(ctx context.Context) (Listing, error) {
+	found, err := r.dest.list(ctx)
+	found.Backups = new(record).annotate(found.Backups)
+	return found, err
+}
+
+// Open returns the content of a backup.
+func (r Reader) Open(ctx context.Context, id string) (io.ReadCloser, error) {
+	return r.dest.open(ctx, id)
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path/filepath"
+
+	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/backup/logship"
+	"github.com/dbbasic/station/framework/backup/recovery"
+	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/pluginhost"
+)
+
+// Recover starts the storage plugin, and runs a plan on it. It uses only c.Station, c.Data, c.Storage and c.Log.
+func Recover(ctx context.Context, c Config, plan *recovery.Plan, progress recovery.Progress) (_ recovery.Result, err error) {
+	c.Data, err = filepath.Abs(c.Data)
+	if err != nil {
+		return recovery.Result{}, err
+	}
+	plugins, err := pluginhost.New(c.Log)
+	if err != nil {
+		return recovery.Result{}, err
+	}
+	defer plugins.Close()
+	var store pluginhost.Storage
+	running, err := startStorage(ctx, &c, plugins, &store)
+	if err != nil {
+		return recovery.Result{}, err
+	}
+	defer running.Stop()
+	return plan.Run(ctx, &store, c.Data, progress)
+}
+
+// wrapped puts a Store one level deeper, so that the methods of a field next to it take precedence.
+type wrapped struct{ Store }
+
+// wrapStorage adds the losses from before a recovery, and the backup log. It sets c.recorder.
+func wrapStorage(ctx context.Context, c *Config, store Store, standalone bool) (Store, error) {
+	if c.Recovery.Stage != recovery.None {
+		ledger, err := recovery.OpenLedger(store, c.Data)
+		if err != nil {
+			return nil, err
+		}
+		if ledger != nil {
+			store = struct {
+				*recovery.Ledger
+				wrapped
+			}{ledger, wrapped{store}}
+		}
+	}
+	bucket := logship.NewBucket(c.Backup.To)
+	if bucket == nil || c.Backup.SyncInterval == 0 || !standalone || c.Settings.Outgoing.Off {
+		return store, nil
+	}
+	c.recorder = logship.NewRecorder(logship.Options{
+		Store: store, Bucket: bucket, Interval: c.Backup.SyncInterval, Files: c.machineFiles(), Log: c.Log,
+		Room: func() (int64, error) {
+			disk, err := health.MeasureDisk(context.WithoutCancel(ctx), c.Data)
+			return schedule.Room(disk, c.Backup.MinFree), err
+		},
+	})
+	return struct {
+		logship.Writer
+		wrapped
+	}{c.recorder, wrapped{store}}, nil
+}
+
+// errStorageDown ends the backup log, because a plugin that restarts may find damage, and forget commits.
+var errStorageDown = errors.New("the storage plugin was restarted")
+
+func (c *Config) machineFiles() logship.Files {
+	return logship.Files{Data: c.Data, Paths: []string{transportsFolder, domainsFile}}
+}
+
+// makesImages reports whether the scheduled backups are for "station recover" too.
+func (c *Config) makesImages() bool {
+	return c.node == nil && !c.Storage.Shared && c.Backup.SyncInterval > 0
+}
+
+// backsUpSecrets reports whether they include the settings, secrets and certificates. Only restic encrypts them.
+func (c *Config) backsUpSecrets() bool { return c.makesImages() && schedule.IsRestic(c.Backup.To) }
+
+func (s *Server) createImage(ctx context.Context, w io.Writer) (backup.Manifest, error) {
+	var o backup.ImageOptions
+	if c := &s.config; c.backsUpSecrets() {
+		o = backup.ImageOptions{Machine: c.Machine, Files: c.machineFiles(), Recorder: c.recorder}
+	}
+	return s.Backups.CreateImage(ctx, w, o)
+}
