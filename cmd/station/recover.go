@@ -127,7 +127,7 @@ func planRecovery(cmd *cobra.Command, destination string) (_ *recovery.Plan, err
 		if err != nil {
 			return nil, cli.Usage("--at: %w", err)
 		}
-		if at.After(time.Now()) {
+		if time.Until(at) > time.Minute {
 			return nil, cli.Usage("--at %s is in the future; check the time zone, or omit the flag", at.Format(time.RFC3339))
 		}
 	}

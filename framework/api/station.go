@@ -72,9 +72,11 @@ func (x *exchange) toHealth(h health.Health) *apitypes.Health {
 func (x monitorHandler) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
 	summary := toSummary(x.Views.Summary(ctx, x.req.scope()))
 	if x.req.scope() == "" {
-		if last := x.BackupSchedule.Status(ctx).Last; last != nil {
-			summary.LastBackup = apitypes.Time(last.Time)
+		status := x.BackupSchedule.Status(ctx)
+		if status.Last != nil {
+			summary.LastBackup = apitypes.Time(status.Last.Time)
 		}
+		summary.ContinuousBackup = toContinuous(&status)
 	}
 	return &apitypes.HealthSummaryResponse{HealthSummary: summary}, nil
 }

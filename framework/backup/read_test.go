@@ -110,7 +110,7 @@ func TestInconsistentBackups(t *testing.T) {
 	module := Manifest{Modules: []Item{{ID: "shop", Path: "shop.lua"}}}
 	wantRefused(t, "object as a module", sample(t, module, section{modulesFolder, "shop"}))
 
-	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"2"), []byte(formatPrefix+"3"), 1)
+	newer := bytes.Replace(sample(t, onlyShop, shop), []byte(formatPrefix+"3"), []byte(formatPrefix+"4"), 1)
 	if err := verifyBytes(newer); err == nil || !strings.Contains(err.Error(), "Upgrade the station") {
 		t.Errorf("newer format: got %v, want advice to upgrade", err)
 	}
@@ -184,11 +184,42 @@ func FuzzVerify(f *testing.F) {
 // TestFormat1IsInconsistent checks that a backup of version 0.1.0, which held no messages, does not pass for a consistent cut.
 func TestFormat1IsInconsistent(t *testing.T) {
 	current := sample(t, onlyShop, shop)
-	old := bytes.Replace(current[:len(current)-4*blockSize], []byte(formatPrefix+"2"), []byte(formatPrefix+"1"), 1)
+	old := bytes.Replace(current[:len(current)-4*blockSize], []byte(formatPrefix+"3"), []byte(formatPrefix+"1"), 1)
 	sum := sha256.Sum256(old)
 	for want, content := range map[bool][]byte{false: current, true: append(old, trailer(sum[:])...)} {
 		if m, err := ReadManifest(bytes.NewReader(content)); err != nil || m.Inconsistent != want {
 			t.Errorf("got %+v, %v, want Inconsistent to be %v", m, err, want)
 		}
+	}
+}
+
+// TestOnlyRecoveryReadsAnImage checks that restores and verifications, which a token can start, skip the station's own records.
+func TestOnlyRecoveryReadsAnImage(t *testing.T) {
+	const tokens = "station.internal.tokens"
+	image := build(t, onlyShop, func(w *writer) {
+		must(t, w.jsonEntry(machineEntry, Machine{Env: map[string]string{"KEY": "secret"}}))
+		must(t, w.section(section{internalFolder, tokens}, bytes.NewReader(exportOf(t, tokens))))
+		must(t, w.section(shop, bytes.NewReader(exportOf(t, shop.id))))
+		must(t, w.jsonEntry(metadataEntry, Metadata{Objects: map[id.Object]Tip{"shop": {Due: 7}}}))
+	})
+	var restored, recovered []id.Object
+	_, err := read(bytes.NewReader(image), func(s section, _ io.Reader) error {
+		restored = append(restored, s.id)
+		return nil
+	})
+	must(t, err)
+	_, meta, err := ReadImage(bytes.NewReader(image), func(object id.Object, _ io.Reader) error {
+		recovered = append(recovered, object)
+		return nil
+	})
+	must(t, err)
+	if !slices.Equal(restored, []id.Object{"shop"}) || !slices.Equal(recovered, []id.Object{tokens, "shop"}) || meta.Objects["shop"].Due != 7 {
+		t.Errorf("a restore reads %v, and a recovery %v with %v", restored, recovered, meta)
+	}
+	if m, err := ReadMachine(bytes.NewReader(image)); err != nil || m.Env["KEY"] != "secret" {
+		t.Errorf("got the machine %v, %v", m, err)
+	}
+	if m, err := ReadMachine(bytes.NewReader(sample(t, onlyShop, shop))); err != nil || m != nil {
+		t.Errorf("an ordinary backup has the machine %v, %v", m, err)
 	}
 }

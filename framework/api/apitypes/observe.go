@@ -80,6 +80,8 @@ type HealthSummary struct {
 
 	Notes      []string `json:"notes,omitzero"`       // facts that are worth knowing but are not problems
 	LastBackup Time     `json:"last_backup,omitzero"` // when the last good scheduled backup started
+
+	ContinuousBackup *ContinuousBackup `json:"continuous_backup,omitzero"`
 }
 
 // Problem is an item in a HealthSummary.

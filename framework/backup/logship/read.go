@@ -70,8 +70,8 @@ func (b *Bucket) Follow(ctx context.Context, from Span, until time.Time) (*Log, 
 func (l *Log) damage(index int, problem string) error {
 	number := l.span.First + index
 	e := &DamageError{Problem: fmt.Sprintf("piece %d of the log %s %s", number, l.span.Stream, problem)}
-	if number > l.span.Last {
-		e.Intact = l.pieces[min(index, len(l.pieces))-1].time
+	if intact := min(index, len(l.pieces)); l.span.First+intact > l.span.Last {
+		e.Intact = l.pieces[intact-1].time
 	}
 	return e
 }

@@ -83,9 +83,6 @@ func (r *Recorder) shipQueue(s *stream) error {
 		batch, s.open, s.queued = slices.Clone(s.queue), nil, 0
 	}
 	r.mu.Unlock()
-	for len(batch) > 0 && batch[len(batch)-1].continued { // the stream has ended before the commit
-		batch = batch[:len(batch)-1]
-	}
 	done := 0
 	for i, c := range batch {
 		_, err := w.Write(c.records)
@@ -95,7 +92,7 @@ func (r *Recorder) shipQueue(s *stream) error {
 		if err != nil {
 			return err
 		}
-		if c.continued || i < len(batch)-1 && w.pending < maxPiece/2 {
+		if i < len(batch)-1 && (c.continued || w.pending < maxPiece/2) {
 			continue
 		}
 		p := piece{s.name, w.next.number, c.until, ""}
@@ -187,7 +184,7 @@ func (r *Recorder) drain(ctx context.Context, s *stream) bool {
 	last := s.queue[len(s.queue)-1]
 	s.failures = 0
 	timeutil.Wake(r.hurry)
-	for !last.shipped && !last.continued && len(s.queue) > 0 && !s.held && s.failures < maxFailures && ctx.Err() == nil {
+	for !last.shipped && len(s.queue) > 0 && !s.held && s.failures < maxFailures && ctx.Err() == nil {
 		r.mu.Unlock()
 		timeutil.Sleep(ctx, 10*time.Millisecond)
 		r.mu.Lock()

@@ -47,7 +47,7 @@ func ranges(backups []Backup, streams map[string]logship.Extent) (all []Range) {
 	for name, extent := range streams {
 		r := Range{Until: extent.Until, Stream: name}
 		for _, b := range backups {
-			if b.Log.Stream == name && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
+			if b.Log.Stream == name && !b.Log.Time.Before(extent.From) && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
 				r.From = b.Log.Time
 			}
 		}

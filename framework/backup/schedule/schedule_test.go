@@ -165,8 +165,11 @@ func parseBackups(t *testing.T, words string, now time.Time) (backups []Backup) 
 		var letter rune
 		_, err := fmt.Sscanf(word, "%d%c", &age, &letter)
 		must(t, err)
-		state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged, 'l': Degraded}[letter]
+		state := map[rune]State{'g': Good, 'i': Incomplete, 'd': Damaged, 'l': Degraded, 'u': Incomplete}[letter]
 		backups = append(backups, Backup{ID: word, Time: now.Add(-age * day), State: state})
+		if letter == 'u' {
+			backups[len(backups)-1].Log.Stream = "stream"
+		}
 	}
 	return backups
 }
@@ -178,7 +181,9 @@ func TestRetention(t *testing.T) {
 		want    string
 	}{
 		"after an outage":           {"0g 30g 31g 32g", "32g"},
-		"manual backups":            {"0g 0g 0g 0g 2g 3g", "3g"},
+		"manual backups":            {"0g 0g 0g 0g 1g 2g 3g", "3g"},
+		"restarts after an outage":  {"0g 0g 0g 0g 30g 31g 32g", "32g"},
+		"an unfinished restore":     {"0i 0u 1u 2g 3u", "3u"},
 		"the only good one is kept": {"0i 1i 2d 50d 60g", "1i 50d"},
 		"after a loss":              {"0l 1l 2l 3l 4g 5g", "3l 5g"},
 		"the loss was accepted":     {"0g 1l 2l 3l 4g", "3l 4g"},
@@ -466,4 +471,39 @@ func TestResticChangesAreConfirmed(t *testing.T) {
 			t.Errorf("got %v, want %s", err, want)
 		}
 	}
+}
+
+func TestEveryStartBacksUpTheSecrets(t *testing.T) {
+	f := newFixture(t)
+	recent := f.plant(ourSeries, time.Hour)
+	f.HasSecrets = true
+	f.step(t.Context(), time.Now())
+	f.step(t.Context(), time.Now())
+	f.wantFiles(1, recent)
+}
+
+func TestTakeOverAdoptsOnlyEarlierBackups(t *testing.T) {
+	f := newFixture(t)
+	f.plant("ffffffffffff", time.Hour)
+	f.TookOver = time.Now().Add(-2 * time.Hour)
+	if err := f.backUp(t.Context(), time.Now(), false); !errors.Is(err, errForeign) {
+		t.Fatalf("got %v, want a pause for a backup from after the takeover", err)
+	}
+	f.TookOver = time.Now()
+	must(t, f.backUp(t.Context(), time.Now(), false))
+	f.plant("eeeeeeeeeeee", time.Minute)
+	if err := f.backUp(t.Context(), time.Now(), false); !errors.Is(err, errForeign) {
+		t.Fatalf("got %v, want the takeover to work only once", err)
+	}
+}
+
+func TestNothingIsPrunedAfterUnlocking(t *testing.T) {
+	f := newFixture(t)
+	f.Keep = day
+	recent, old := f.plant(ourSeries, time.Hour), f.plant(ourSeries, 9*day)
+	must(t, f.store(t.Context(), record{Series: ourSeries, Unlocked: time.Now()}))
+	must(t, f.backUp(t.Context(), time.Now().Add(20*time.Minute), false))
+	f.wantFiles(0, recent, old)
+	must(t, f.backUp(t.Context(), time.Now().Add(31*time.Minute), false))
+	f.wantFiles(0, recent)
 }

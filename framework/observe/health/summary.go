@@ -29,6 +29,7 @@ var phrases = []struct {
 	{ReasonDeploy, "a deployment is unfinished on %s", "a deployment is unfinished on %d stations"},
 	{ReasonRestore, "the restore of %s is unfinished", "the restores of %d objects are unfinished"},
 	{ReasonBackup, "the backups on %s need attention", "the backups on %d stations need attention"},
+	{ReasonBackupLag, "recent changes on %s are not backed up", "recent changes on %d stations are not backed up"},
 	{ReasonLoad, "the script of %s does not load", "the scripts of %d objects do not load"},
 	{ReasonFull, "the object %s is running out of space", "%d objects are running out of space"},
 	{ReasonMigration, "the object %s has an unfinished migration", "%d objects have unfinished migrations"},

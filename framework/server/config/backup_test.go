@@ -17,7 +17,7 @@ func TestBackupDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := schedule.Settings{To: folder, Every: 24 * time.Hour, Keep: 7 * 24 * time.Hour, MinFree: 5 << 30}
+	want := schedule.Settings{To: folder, Every: 24 * time.Hour, Keep: 7 * 24 * time.Hour, SyncInterval: time.Second, MinFree: 5 << 30}
 	if got := load(t, sources("station.hcl")).Backup; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -41,6 +41,7 @@ func TestInvalidBackupSettings(t *testing.T) {
 		`backup { to = "s3:" }`:                                           "location is missing",
 		"backup {\nto = \"b\"\nevery = \"10s\"\n}":                        `at least "1m"`,
 		"backup {\nto = \"b\"\nkeep = \"12h\"\n}":                         "(1d) must not exceed keep (12h)",
+		"backup {\nto = \"b\"\nsync_interval = \"0s\"\n}":                 `"off" or from "1s" to "1h"`,
 		"env = [\"RESTIC_PASSWORD\"]\nbackup { to = \"s3:host/bucket\" }": "RESTIC_PASSWORD gives access to the backups",
 	} {
 		inFolder(t, text)

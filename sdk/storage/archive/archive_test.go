@@ -132,7 +132,7 @@ func TestReadChecks(t *testing.T) {
 		edit func(p *part, next []part)
 		kind errs.Kind
 	}{
-		"newer format":       {objectPart, func(p *part, _ []part) { column(p, 1, 1, "3") }, errs.Invalid},
+		"newer format":       {objectPart, func(p *part, _ []part) { column(p, 1, 1, "4") }, errs.Invalid},
 		"incarnation 0":      {objectPart, func(p *part, _ []part) { column(p, 3, 1, "0") }, errs.Corrupt},
 		"wrong header line":  {statePart, func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
 		"wrong checksum":     {statePart, func(p *part, _ []part) { p.body[len(p.body)-2] ^= 1 }, errs.Corrupt},
@@ -150,11 +150,11 @@ func TestReadChecks(t *testing.T) {
 		}, errs.Corrupt},
 		"files out of order": {indexPart, func(p *part, next []part) {
 			swap(p)
-			next[0].body, next[1].body = next[1].body, next[0].body
+			next[0], next[1] = next[1], next[0]
 		}, errs.Corrupt},
 		"modified source":         {"versions/v1.lua", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
 		"wrong file size":         {indexPart, func(p *part, _ []part) { column(p, 1, 2, "3") }, errs.Corrupt},
-		"modified file content":   {"files/000001", func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
+		"modified file content":   {"files/" + fileOf("f1", "f1").Hash, func(p *part, _ []part) { p.body[0] ^= 1 }, errs.Corrupt},
 		"wrong key count":         {endPart, func(p *part, _ []part) { column(p, 1, 1, "3") }, errs.Corrupt},
 		"wrong version count":     {endPart, func(p *part, _ []part) { column(p, 2, 1, "3") }, errs.Corrupt},
 		"wrong file count":        {endPart, func(p *part, _ []part) { column(p, 3, 1, "3") }, errs.Corrupt},
@@ -194,5 +194,17 @@ func TestContentSizeMismatch(t *testing.T) {
 	err := write(io.Discard, func(*storage.File) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("f")), nil })
 	if !errs.Is(err, errs.Corrupt) {
 		t.Errorf("got %v, want errs.Corrupt", err)
+	}
+}
+
+func TestFormat2NamesFilesByPosition(t *testing.T) {
+	parts := partsOf(t)
+	lines := bytes.SplitAfter(parts[0].body, []byte("\n"))
+	lines[1] = text.Seal([]byte("format\t2"), 0)
+	parts[0].body = bytes.Join(lines, nil)
+	index := slices.IndexFunc(parts, func(p part) bool { return p.name == indexPart })
+	parts[index+1].name, parts[index+2].name = "files/000001", "files/000002"
+	if items, err := read(t, parts); err != nil || items != 7 {
+		t.Errorf("got %d items, %v; want 7", items, err)
 	}
 }

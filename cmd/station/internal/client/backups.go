@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"slices"
 	"time"
@@ -41,7 +43,35 @@ func listBackups(c *call) error {
 		}
 		rows.Add(backupTime(&b), cli.Size(b.Size), b.State, b.BackupID)
 	}
-	return rows.Flush()
+	var status apitypes.BackupStatus
+	if err := cmp.Or(rows.Flush(), c.getJSON(backupsPath+"/status", &status)); err != nil {
+		return err
+	}
+	printContinuous(c.OutOrStdout(), status.Continuous, list.Recoverable)
+	return nil
+}
+
+// printContinuous prints how far the bucket is behind, unless log is nil, and the periods that can be recovered.
+func printContinuous(out io.Writer, log *apitypes.ContinuousBackup, recoverable []apitypes.TimeRange) {
+	if log != nil {
+		lag := time.Duration(log.LagSeconds * float64(time.Second)).Round(100 * time.Millisecond)
+		switch {
+		case !log.Protected:
+			fmt.Fprintf(out, "Continuous backup: unprotected for %s, until the next backup has finished.\n", lag)
+		case log.LagSeconds == 0:
+			fmt.Fprintln(out, "Continuous backup: up to date.")
+		default:
+			fmt.Fprintf(out, "Continuous backup: %s behind.\n", lag)
+		}
+	}
+	for _, r := range recoverable {
+		fmt.Fprintf(out, "Recoverable: %s to %s\n", recoverableTime(r.From), recoverableTime(r.Until))
+	}
+}
+
+// recoverableTime rounds up to a second, so that "station recover --at" with the result includes the given time.
+func recoverableTime(t apitypes.Time) string {
+	return time.Time(t).Add(time.Second - 1).UTC().Format(time.RFC3339)
 }
 
 func (c *call) warnOfUnreadable(list *apitypes.BackupList) {
@@ -132,6 +162,10 @@ func (c *call) selectBackup() (*apitypes.Backup, error) {
 		return nil, err
 	}
 	c.warnOfUnreadable(&list)
+	if n := len(list.Recoverable); n > 0 {
+		c.warn(fmt.Sprintf(`a restore uses only a backup, but the log reaches until %s; `+
+			`for the changes after the backup, use "station recover"`, recoverableTime(list.Recoverable[n-1].Until)))
+	}
 	const hint = `run "station backup ls" to list the backups, and select one with --backup ID`
 	if byID {
 		i := slices.IndexFunc(list.Backups, func(b apitypes.Backup) bool { return b.BackupID == at })

@@ -20,7 +20,7 @@ export function Backups() {
   const [list, listError, reloadList] = useLoad(() => apiFetch('/api/backups'), [status?.running, status?.before]);
   const [selected, select] = useState(null);
   useEffect(() => {
-    const timer = status?.running && setTimeout(reload, 1000); // the change stream does not report the end of a task
+    const timer = (status?.running || status?.continuous) && setTimeout(reload, 1000); // the change stream reports neither
     return () => clearTimeout(timer);
   }, [status]);
   const backUp = async () => {
@@ -37,7 +37,7 @@ export function Backups() {
       ${status?.scheduled && html`<button class="main" aria-disabled=${!!status.running} onClick=${backUp}>Back up now</button>`}
     </header>
     ${error && html`<${Failure} error=${error} reload=${reload} />`}
-    ${status && html`<${Schedule} status=${status} />`}
+    ${status && html`<${Schedule} status=${status} recoverable=${(status.continuous ?? list)?.recoverable} />`}
     ${listError && html`<${Failure} error=${listError} reload=${reloadList} />`}
     ${list?.unreadable?.map(message => html`<p class="warn">${message}</p>`)}
     ${list ? html`<${List} backups=${list.backups} select=${select} />` : !listError && html`<${Loading} />`}
@@ -55,7 +55,19 @@ function outcome({ running, before, last_good: last, backup_error }) {
 
 const period = s => (s % 3600 ? `${Math.round(s / 60)} min` : s % 86400 ? `${s / 3600} h` : count(s / 86400, 'day'));
 
-function Schedule({ status }) {
+function Lag({ log: { protected: isProtected, lag_seconds: lag, interval_seconds: interval } }) {
+  const age = lag < 120 ? `${lag.toFixed(1)} s` : period(lag);
+  if (!isProtected) return html`<span class="state err">unprotected</span> for ${age}, until the next backup has finished`;
+  return html`<span class="state ${lag > interval + 10 ? 'warn' : 'ok'}">${lag ? `${age} behind` : 'up to date'}</span>`;
+}
+
+function Recoverable({ ranges }) {
+  return html`${ranges.map(r => html`<div><${DayAndTime} t=${r.from} /> to <${DayAndTime} t=${r.until} /></div>`)}
+    <small>A restore uses only a backup. For any moment in between, see${' '}
+      <a href="/console/docs/how-to/disaster-recovery" target="_self">station recover</a>.</small>`;
+}
+
+function Schedule({ status, recoverable }) {
   if (!status.destination)
     return html`<p>No backups are scheduled. To schedule them, add this block to the station's settings and restart it. See${' '}
         <a href="/console/docs/how-to/scheduled-backups" target="_self">the guide to scheduled backups</a>.</p>
@@ -63,7 +75,9 @@ function Schedule({ status }) {
   const schedule = `every ${period(status.every_seconds)} on ${status.station_id}, kept for ${period(status.keep_seconds)}`;
   return html`<dl>
       <dt>Destination</dt><dd>${status.destination}</dd>
-      <dt>Schedule</dt><dd>${status.scheduled ? schedule : 'off, because no_jobs is set'}</dd>
+      <dt>Schedule</dt><dd>${status.scheduled ? schedule : 'off, because of no_jobs or a rehearsal'}</dd>
+      ${status.continuous && html`<dt>Continuous</dt><dd><${Lag} log=${status.continuous} /></dd>`}
+      ${recoverable?.length > 0 && html`<dt>Recoverable</dt><dd><${Recoverable} ranges=${recoverable} /></dd>`}
       <dt>Verified</dt><dd>${status.verified_at ? html`<${DayAndTime} t=${status.verified_at} />` : 'no'}</dd>
     </dl>
     <p role="status">${outcome(status)}</p>
