@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -143,7 +144,7 @@ func planRecovery(cmd *cobra.Command, destination string) (_ *recovery.Plan, err
 
 // recoveredConfig loads the backup's settings without leaving them in the folder. An existing file or variable takes precedence.
 func recoveredConfig(cmd *cobra.Command, m *backup.Machine) (*config.Config, error) {
-	setVariables(m.Env, isSetting)
+	setVariables(parseEnv(m.Env), isSetting)
 	file, err := configFile(cmd)
 	if err != nil {
 		return nil, err
@@ -155,7 +156,12 @@ func recoveredConfig(cmd *cobra.Command, m *backup.Machine) (*config.Config, err
 			return nil, err
 		}
 	}
-	c, err := loadConfig(cmd)
+	c, err := loadConfigWith(cmd, func(ctx context.Context, t config.Plugin) error {
+		if err := checkTransport(ctx, t); err != nil {
+			warnf(cmd, "backups lack the files that settings only name; provide them before you start the station: %v", err)
+		}
+		return nil
+	})
 	switch {
 	case err != nil && isStaged:
 		return nil, fmt.Errorf("%w\ninstall what is missing, or edit %s and rename it to %s; then try again", err, file, config.FileName)
@@ -167,13 +173,13 @@ func recoveredConfig(cmd *cobra.Command, m *backup.Machine) (*config.Config, err
 	if c.Storage.Shared || c.Cluster.Join != "" {
 		return nil, errors.New(`only a standalone station can be recovered; use "station restore" for a cluster or shared storage`)
 	}
+	setVariables(parseEnv(m.Env), func(name string) bool { return slices.Contains(c.Storage.Command.Env, name) })
 	return c, err
 }
 
 // writeMachine writes the files next to the data folder.
 func writeMachine(cmd *cobra.Command, c *config.Config, m *backup.Machine, destination string) error {
-	env := map[string]string{}
-	maps.Copy(env, m.Env)
+	env := parseEnv(m.Env)
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
 		if value != "" && (env[name] != "" || isSetting(name) || schedule.IsRestic(destination) && schedule.ConfiguresRestic(name)) {
@@ -257,12 +263,17 @@ func warnf(cmd *cobra.Command, format string, args ...any) {
 // machineOf returns the settings and the secrets that a backup must hold. Flags become variables. The locations of the data and the
 // scripts are omitted, so that a drill on the same machine does not use them. So are restic's variables, which a recovery has already.
 func machineOf(cmd *cobra.Command, c *config.Config) (m backup.Machine, err error) {
-	m.Env, _ = readEnv(slices.Concat(c.Env, c.Secrets))
+	names := slices.Concat(c.Env, c.Secrets, c.Storage.Command.Env)
+	for _, t := range c.Transports {
+		names = append(names, t.Command.Env...)
+	}
+	env, _ := readEnv(names)
 	for _, o := range config.Overrides {
 		if text, _ := overrideText(cmd, o); text != "" && o.Setting != "data" && o.Setting != "scripts" {
-			m.Env[o.Variable] = text
+			env[o.Variable] = text
 		}
 	}
+	m.Env = formatEnv(env)
 	file, err := configFile(cmd)
 	if file != "" && err == nil {
 		m.Settings, err = os.ReadFile(file)

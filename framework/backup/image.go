@@ -21,8 +21,8 @@ import (
 // Machine is what a station needs besides its storage. It holds secrets, so it must be empty unless the destination is encrypted.
 type Machine struct {
 	Settings []byte            `json:"settings,omitzero"` // the settings file
-	Env      map[string]string `json:"env,omitzero"`
-	Files    map[string][]byte `json:"files,omitzero"` // by path in the data folder
+	Env      []byte            `json:"env,omitzero"`      // the environment variables, as a shell script
+	Files    map[string][]byte `json:"files,omitzero"`    // by path in the data folder
 	LogKey   []byte            `json:"log_key,omitzero"`
 }
 

@@ -197,7 +197,7 @@ func TestFormat1IsInconsistent(t *testing.T) {
 func TestOnlyRecoveryReadsAnImage(t *testing.T) {
 	const tokens = "station.internal.tokens"
 	image := build(t, onlyShop, func(w *writer) {
-		must(t, w.jsonEntry(machineEntry, Machine{Env: map[string]string{"KEY": "secret"}}))
+		must(t, w.jsonEntry(machineEntry, Machine{Env: []byte("KEY=secret")}))
 		must(t, w.section(section{internalFolder, tokens}, bytes.NewReader(exportOf(t, tokens))))
 		must(t, w.section(shop, bytes.NewReader(exportOf(t, shop.id))))
 		must(t, w.jsonEntry(metadataEntry, Metadata{Objects: map[id.Object]Tip{"shop": {Due: 7}}}))
@@ -216,7 +216,7 @@ func TestOnlyRecoveryReadsAnImage(t *testing.T) {
 	if !slices.Equal(restored, []id.Object{"shop"}) || !slices.Equal(recovered, []id.Object{tokens, "shop"}) || meta.Objects["shop"].Due != 7 {
 		t.Errorf("a restore reads %v, and a recovery %v with %v", restored, recovered, meta)
 	}
-	if m, err := ReadMachine(bytes.NewReader(image)); err != nil || m.Env["KEY"] != "secret" {
+	if m, err := ReadMachine(bytes.NewReader(image)); err != nil || string(m.Env) != "KEY=secret" {
 		t.Errorf("got the machine %v, %v", m, err)
 	}
 	if m, err := ReadMachine(bytes.NewReader(sample(t, onlyShop, shop))); err != nil || m != nil {

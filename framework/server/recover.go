@@ -59,7 +59,8 @@ func wrapStorage(ctx context.Context, c *Config, store Store, standalone bool) (
 		Store: store, Bucket: bucket, Interval: c.Backup.SyncInterval, Files: c.machineFiles(), Log: c.Log,
 		Room: func() (int64, error) {
 			disk, err := health.MeasureDisk(context.WithoutCancel(ctx), c.Data)
-			return schedule.Room(disk, c.Backup.MinFree), err
+			forUploads := min(512<<20, disk.Total/5) // twice what the default storage reserves, so that a copy never makes an upload fail
+			return min(schedule.Room(disk, c.Backup.MinFree), int64(disk.Free)-int64(forUploads)), err
 		},
 	})
 	return struct {

@@ -51,7 +51,8 @@ func NewBucket(repository string) *Bucket {
 	if err != nil { // the error would quote any password
 		return &Bucket{client: func() (*minio.Client, error) { return nil, errors.New("the destination is not a valid URL") }}
 	}
-	name, root, _ := strings.Cut(path.Clean("/" + u.Path)[1:]+"/", "/")
+	name, root, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
+	root = strings.TrimSuffix(path.Join(root, "config"), "config") // as restic builds its names
 	return &Bucket{name, root, sync.OnceValues(func() (*minio.Client, error) { return newClient(u) })}
 }
 
@@ -102,7 +103,7 @@ func (b *Bucket) put(ctx context.Context, p piece, sealed []byte) error {
 	return err
 }
 
-// get returns a sealed piece, or nil if it does not exist.
+// get returns a sealed piece, or nil if it does not exist or has been moved to an archive storage class.
 func (b *Bucket) get(ctx context.Context, p piece) ([]byte, error) {
 	client, err := b.client()
 	if err != nil {
@@ -111,7 +112,7 @@ func (b *Bucket) get(ctx context.Context, p piece) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, transferTime(maxPiece))
 	defer cancel()
 	r, _, _, err := minio.Core{Client: client}.GetObject(ctx, b.name, b.root+logFolder+p.String(), minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+	if code := minio.ToErrorResponse(err).Code; code == minio.NoSuchKey || code == "InvalidObjectState" {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -166,8 +167,9 @@ func (b *Bucket) page(ctx context.Context, stream string, from int) (pieces []pi
 
 // Extent describes the pieces that a stream has in the bucket.
 type Extent struct {
-	From, Until time.Time // of the first and the last piece
-	next        int
+	First int       // the number of the first piece
+	Until time.Time // the time of the last piece
+	next  int
 }
 
 // Streams returns the extent of each stream, by name.
@@ -209,7 +211,10 @@ func (b *Bucket) extent(ctx context.Context, stream string) (e Extent, err error
 			continue
 		}
 		last := page[len(page)-1]
-		e = Extent{From: cmp.Or(e.From, page[0].time), Until: last.time, next: last.number + 1}
+		e.Until, e.next = last.time, last.number+1
+		if from == 0 {
+			e.First = page[0].number
+		}
 		if !more {
 			break
 		}

@@ -13,6 +13,7 @@ func TestRepositoryNames(t *testing.T) {
 		"s3:s3.example.com/bucket":          "https://s3.example.com bucket ",
 		"s3://s3.example.com/bucket/":       "https://s3.example.com bucket ",
 		"s3:http://host:9000/bucket/a//b/":  "http://host:9000 bucket a/b/",
+		"s3:example.com/bucket//a":          "https://example.com bucket /a/",
 		"s3:https://example.com/bucket/a b": "https://example.com bucket a b/",
 	} {
 		b := NewBucket(repository)
@@ -78,7 +79,7 @@ func TestLongStreams(t *testing.T) {
 		s3 := newS3(t)
 		s3.plant("S", 5, 5+length)
 		e, err := s3.extent(t.Context(), "S")
-		if err != nil || e.From.UnixMicro() != 5 || e.next != 5+length || s3.requests > 15 {
+		if err != nil || e.First != 5 || e.next != 5+length || s3.requests > 15 {
 			t.Errorf("%d pieces: got %+v, %v after %d requests", length, e, err, s3.requests)
 		}
 		l, err := s3.Follow(t.Context(), Span{Stream: "S", First: 5, Last: 5}, latest)
@@ -98,7 +99,7 @@ func TestTrim(t *testing.T) {
 	s3.objects["snapshots/1"], s3.objects[logFolder+"notes.txt"] = []byte{0}, []byte{0}
 	must(t, s3.Trim(t.Context(), []Span{{Stream: "current", First: 1550}, {Stream: "current", First: 1500}, {}}, time.UnixMicro(1550)))
 	streams, err := s3.Streams(t.Context())
-	if err != nil || len(streams) != 2 || streams["current"].From.UnixMicro() != 1500 || len(s3.objects) != 100+200+2 {
+	if err != nil || len(streams) != 2 || streams["current"].First != 1500 || len(s3.objects) != 100+200+2 {
 		t.Errorf("got %v, %v and %d objects", streams, err, len(s3.objects))
 	}
 }

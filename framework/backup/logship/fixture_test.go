@@ -112,7 +112,7 @@ func newStation(t *testing.T, s3 *fakeS3) *station {
 		Files: Files{Data: t.TempDir(), Paths: []string{"certificates"}},
 		Room:  func() (int64, error) { return maxDisk, nil },
 	})
-	s.Reconcile(t.Context(), nil, false)
+	must(t, s.Reconcile(t.Context(), nil, false))
 	s.backUp()
 	return s
 }
@@ -133,7 +133,7 @@ func (s *station) clone() *station {
 }
 
 func (s *station) reconcile() Status {
-	s.Reconcile(s.t.Context(), []string{s.span.Stream}, false)
+	must(s.t, s.Reconcile(s.t.Context(), []string{s.span.Stream}, false))
 	return s.Status()
 }
 

@@ -113,7 +113,7 @@ func unseal(key []byte, p piece, sealed []byte) ([]byte, error) {
 	case err != nil:
 		return nil, errors.New("has no key")
 	case len(sealed) < headerSize:
-		return nil, errors.New("is missing or truncated")
+		return nil, errors.New("is missing, archived or truncated")
 	case sealed[0] != version:
 		return nil, fmt.Errorf("is damaged, or needs a newer station for its format %d", sealed[0])
 	}

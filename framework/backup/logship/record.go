@@ -50,7 +50,7 @@ type Recorder struct {
 	spool      spool
 	position   *os.File
 	previous   position       // as the last run left it
-	reconciled bool           // Reconcile has compared previous with the bucket
+	checksLeft int            // attempts by Reconcile to compare previous with the bucket
 	hurry      chan struct{}  // starts an upload before the interval has passed
 	shipper    sync.WaitGroup // runs ship for the current stream
 
@@ -76,13 +76,14 @@ type staged struct {
 // NewRecorder returns a Recorder. Call Start once storage is running, and before the first change.
 func NewRecorder(o Options) *Recorder {
 	r := &Recorder{
-		Options:  o,
-		spool:    spool{folder: filepath.Join(o.Files.Data, spoolFolder), room: o.Room},
-		hurry:    make(chan struct{}, 1),
-		inFlight: new(sync.WaitGroup),
-		uploads:  map[uploadID]staged{},
-		stream:   newStream(position{}),
-		exposed:  time.Now(),
+		Options:    o,
+		spool:      spool{folder: filepath.Join(o.Files.Data, spoolFolder), room: o.Room},
+		hurry:      make(chan struct{}, 1),
+		checksLeft: 5,
+		inFlight:   new(sync.WaitGroup),
+		uploads:    map[uploadID]staged{},
+		stream:     newStream(position{}),
+		exposed:    time.Now(),
 	}
 	r.stream.ended = errors.New("the station had no log to continue when it started")
 	return r

@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/kernelside"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var latest time.Time
@@ -147,5 +148,34 @@ func TestVerifyNoticesALostEnd(t *testing.T) {
 	err := s.Verify(t.Context(), s.span)
 	if _, damaged := errors.AsType[*DamageError](err); !damaged || s.Status().Protected {
 		t.Errorf("got %v and %+v, want damage that ends the stream", err, s.Status())
+	}
+}
+
+func TestStopRightAfterARestart(t *testing.T) {
+	t.Parallel()
+	s := newStation(t, newS3(t))
+	for _, name := range []string{"first", "second", "third"} {
+		s.commit(s, name)
+		s.stop()
+		s = s.clone()
+	}
+	s.wantLog(latest, "first second third")
+}
+
+func TestFailedListingDoesNotHideARival(t *testing.T) {
+	t.Parallel()
+	s3 := newS3(t)
+	s := newStation(t, s3)
+	stale, patient := s.clone(), s.clone()
+	s.commit(s, "later")
+	s.sync()
+	s3.with(func() { s3.refuse = true })
+	if stale.Reconcile(t.Context(), []string{s.span.Stream}, false) == nil {
+		t.Error("a backup was allowed without a look at the log")
+	}
+	testenv.Until(t, "a failing log allows backups", func() bool { return patient.Reconcile(t.Context(), []string{s.span.Stream}, false) == nil })
+	s3.with(func() { s3.refuse = false })
+	if status := stale.reconcile(); status.Behind == "" {
+		t.Errorf("got %+v, want the copy to be behind", status)
 	}
 }

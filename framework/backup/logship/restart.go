@@ -22,8 +22,11 @@ const (
 	spoolFolder  = "backup-spool"
 )
 
-// stopTime limits the last uploads of a station that stops.
-const stopTime = 10 * time.Second
+// A station that stops keeps uploading for up to stopTime, as long as each stallTime brings progress.
+const (
+	stopTime  = time.Minute
+	stallTime = 10 * time.Second
+)
 
 // position is the content of positionFile. It is written before each piece, so a piece from Next on is another station's.
 type position struct {
@@ -87,12 +90,22 @@ func (r *Recorder) resume(ctx context.Context) (err error) {
 }
 
 func (r *Recorder) finish(ctx context.Context) error {
-	fingerprint, err := r.fingerprint(ctx) // first, so that a late commit either is uploaded or changes the fingerprint
-	if err == nil {                        // otherwise, storage may hang
+	quick, cancel := context.WithTimeout(ctx, stallTime)
+	defer cancel()
+	fingerprint, err := r.fingerprint(quick) // first, so that a late commit either is uploaded or changes the fingerprint
+	if err == nil {                          // otherwise, storage may hang
 		r.settle()
 	}
 	s := r.stream
-	r.drain(ctx, s)
+	if status := r.Status(); s.held && status.Protected && !status.Since.IsZero() { // the station has only just started
+		err = cmp.Or(err, r.claim(quick))
+	}
+	for before := int64(-1); before != s.uploads.Load(); {
+		before = s.uploads.Load()
+		round, cancel := context.WithTimeout(ctx, stallTime)
+		r.drain(round, s)
+		cancel()
+	}
 	r.mu.Lock()
 	status := r.status()
 	s.ended = errors.New("the station has stopped")
@@ -130,56 +143,48 @@ func (r *Recorder) fingerprint(ctx context.Context) (string, error) {
 
 // Reconcile compares the station with the bucket. Call it after each listing of the backups, with the streams of the usable ones, newest
 // first. paused means that the newest backup is another station's. Status has the result.
-func (r *Recorder) Reconcile(ctx context.Context, backedUp []string, paused bool) {
-	var behind bool
-	var err error
-	s, first := r.stream, !r.reconciled
-	r.reconciled = true
-	if len(backedUp) == 0 || backedUp[0] != r.previous.Stream || paused {
-		err = errors.New("the newest backup does not belong to the log")
-	} else if first {
-		behind, err = r.claim(ctx, s)
+//
+// It returns an error if it cannot tell whether the station is behind. The caller must then make no backup, and try again. After a few such
+// errors, Reconcile assumes that it is not, because a failing log must not prevent backups.
+func (r *Recorder) Reconcile(ctx context.Context, backedUp []string, paused bool) error {
+	if r.checksLeft > 0 && len(backedUp) > 0 && backedUp[0] == r.previous.Stream && !paused {
+		r.checksLeft--
+		if err := r.claim(ctx); err != nil && r.checksLeft > 0 {
+			return fmt.Errorf("cannot list the log: %w", err)
+		}
 	}
+	r.checksLeft = 0
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.behind = r.behind || behind
-	switch {
-	case s.held && err != nil:
-		r.end(err)
+	switch s := r.stream; {
+	case s.held:
+		r.end(errors.New("the log does not end where this station stopped"))
 	case s.ended == nil && slices.Contains(backedUp, s.name):
-		s.held, r.exposed = false, time.Time{}
+		r.exposed = time.Time{}
 	default:
 		r.expose()
 	}
+	return nil
 }
 
-// claim reports whether another station has continued the last run's stream. If s is that stream, claim takes it or returns an error.
-func (r *Recorder) claim(ctx context.Context, s *stream) (behind bool, err error) {
-	next := r.previous.Next
-	errRival := errors.New("another station has continued the log")
-	found, _, err := r.Bucket.page(ctx, r.previous.Stream, next-1)
-	switch {
-	case err != nil:
-		return false, err
-	case len(found) == 0:
-		return false, errors.New("the end of the log is missing")
-	case found[len(found)-1].number >= next:
-		return true, errRival
-	case !s.held:
-		return false, nil
-	}
-	own := piece{s.name, next, s.began, claim}
-	if err := r.put(ctx, s, own, nil); err != nil {
-		return false, err
-	}
-	found, _, err = r.Bucket.page(ctx, s.name, next) // of two copies that start together, at least one sees the other
-	if err != nil || !slices.Equal(found, []piece{own}) {
-		return len(found) > 1, cmp.Or(err, errRival)
+// claim finds out whether another station has continued the last run's stream. If none has, and the stream is held, claim releases it. It
+// returns an error only if it cannot list the stream.
+func (r *Recorder) claim(ctx context.Context) error {
+	s := r.stream
+	own := piece{r.previous.Stream, r.previous.Next, s.began, claim}
+	isRival := func(p piece) bool { return p.number >= own.number && p != own }
+	found, _, err := r.Bucket.page(ctx, own.stream, own.number-1)
+	if err == nil && s.held && len(found) > 0 && !slices.ContainsFunc(found, isRival) {
+		_ = r.put(ctx, s, own, nil)                                // the listing has the result
+		found, _, err = r.Bucket.page(ctx, own.stream, own.number) // of two copies that start together, at least one sees the other
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	s.shipped = own
-	return false, nil
+	r.behind = slices.ContainsFunc(found, isRival)
+	if err == nil && !r.behind && slices.Contains(found, own) {
+		s.held, s.shipped = false, own
+	}
+	return err
 }
 
 // Overtake clears Status.Behind, after the operator has decided that this station's data counts.

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/crypto/chacha20poly1305"
@@ -34,9 +35,10 @@ type stream struct {
 	open   *chunk   // the last chunk, unless it is full or being uploaded
 	queued int64    // bytes since the last upload began
 
-	shipped  piece // the last piece that is not partial
-	failure  error // of the last upload
-	failures int   // in a row
+	shipped  piece        // the last piece that is not partial
+	failure  error        // of the last upload
+	failures int          // in a row
+	uploads  atomic.Int64 // that have succeeded
 }
 
 // chunk is a run of records in the queue.
@@ -170,6 +172,7 @@ func (r *Recorder) put(ctx context.Context, s *stream, p piece, content []byte) 
 	s.failures++
 	if err == nil {
 		s.failures = 0
+		s.uploads.Add(1)
 	}
 	return err
 }

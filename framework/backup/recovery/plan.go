@@ -33,9 +33,10 @@ func Open(ctx context.Context, destination string) (s *Source, err error) {
 
 // LastWrite returns the time of the newest backup or change. It returns an error if a newer one may be unreadable.
 func (s *Source) LastWrite() (last time.Time, err error) {
-	last = s.listing.Backups[0].Time
-	for _, e := range s.listing.Streams {
-		if e.Until.After(last) {
+	newest := s.listing.Backups[0]
+	last = newest.Time
+	for name, e := range s.listing.Streams {
+		if e.Until.After(last) && (name == newest.Log.Stream || e.Until.After(newest.Supersedes)) {
 			last = e.Until
 		}
 	}
@@ -96,13 +97,12 @@ func (s *Source) choose(id string, at time.Time) (schedule.Backup, error) {
 	case id == "" && s.listing.Unreadable != nil:
 		return schedule.Backup{}, errors.New(s.listing.Unreadable[0])
 	}
-	outlasts := func(b schedule.Backup, t time.Time) bool { return s.listing.Streams[b.Log.Stream].Until.After(t) }
 	chosen := usable[0]
-	if i := slices.IndexFunc(usable, func(b schedule.Backup) bool { return outlasts(b, chosen.Time) }); i > 0 && chosen.Log.Stream == "" {
+	i := slices.IndexFunc(usable, func(b schedule.Backup) bool { return b.Log.Stream != "" })
+	if i > 0 && s.bucket != nil && s.listing.Streams[usable[i].Log.Stream].Until.After(chosen.Time) {
 		chosen = usable[i] // the log failed during the newest backup, but has caught up
 	}
-	isRival := func(b schedule.Backup) bool { return b.Log.Stream != chosen.Log.Stream && outlasts(b, chosen.Log.Time) }
-	if chosen.Log.Stream != "" && slices.ContainsFunc(usable, isRival) {
+	if candidates := (schedule.Listing{Backups: usable, Streams: s.listing.Streams}); candidates.HasRival(chosen) {
 		return chosen, errors.New("two stations have written to the destination at the same time")
 	}
 	return chosen, nil
@@ -142,17 +142,11 @@ func (s *Source) IgnoreLog() { s.bucket = nil }
 
 // warnings returns what the operator must know about a recovery that has reached a time.
 func (p *Plan) warnings(reached time.Time) (all []string) {
-	missed, _ := p.source.LastWrite() // choose has reported the error
-	if !p.at.IsZero() {
-		missed = time.Time{}
-		for name, e := range p.source.listing.Streams {
-			if name != p.Backup.Log.Stream && e.From.Before(p.at) && e.Until.After(reached) {
-				missed = p.at
-			}
-		}
-	}
-	if missed.After(reached) {
-		all = append(all, fmt.Sprintf("the changes until %s were not recovered, because no log connects them to the backup", format(missed)))
+	last, _ := p.source.LastWrite() // choose has reported the error
+	hasReachedAt := p.log != nil && !p.at.IsZero() && !p.source.listing.Streams[p.Backup.Log.Stream].Until.Before(p.at)
+	if last.After(reached) && !hasReachedAt {
+		all = append(all, fmt.Sprintf("later changes were not recovered, because no log leads to them; the destination was last written at %s",
+			format(last)))
 	}
 	if p.log == nil || !p.at.IsZero() || all != nil {
 		all = append(all, `tokens and sessions that were revoked after the recovered time are valid again; check "station token ls"`)

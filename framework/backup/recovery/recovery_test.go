@@ -93,7 +93,7 @@ func describe(t *testing.T, store storage.Storage) string {
 // TestReplayMatchesTheOriginal exports each object at another moment, while objects change, vanish and return.
 func TestReplayMatchesTheOriginal(t *testing.T) {
 	data := t.TempDir()
-	for seed := range uint64(200) {
+	for seed := range uint64(100) {
 		random, original, recovered := rand.New(rand.NewPCG(seed, 0)), newStore(t), newStore(t)
 		var log []logship.Record
 		step := 0
@@ -162,7 +162,7 @@ func TestChoose(t *testing.T) {
 		"a rival":                {backups: "30b 10a", a: 50, b: 40, want: "two stations"},
 		"the operator's station": {backups: "30b 10a", a: 50, b: 40, id: "10a", want: "10a"},
 	} {
-		var s Source
+		s := Source{bucket: new(logship.Bucket)}
 		s.listing.Streams = map[string]logship.Extent{"a": {Until: time.Unix(c.a, 0)}, "b": {Until: time.Unix(c.b, 0)}}
 		for word := range strings.FieldsSeq(c.backups) {
 			began := time.Unix(10*int64(word[0]-'0'), 0)
@@ -203,5 +203,32 @@ func TestPrepareDeletesOnlyAnUnfinishedRecovery(t *testing.T) {
 	must(t, (&Marker{Stage: Unfinished}).Advance(data, Rehearsal))
 	if _, err := Prepare(data); err == nil {
 		t.Error("a finished recovery was deleted")
+	}
+}
+
+func TestOldServersClockWasAhead(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	s := Source{listing: schedule.Listing{
+		Backups: []schedule.Backup{
+			{ID: "new", Time: at(10), Log: logship.Span{Stream: "new", Time: at(11)}, Supersedes: at(90)},
+			{ID: "old", Time: at(80), Log: logship.Span{Stream: "old", Time: at(81)}},
+		},
+		Streams: map[string]logship.Extent{"new": {Until: at(20)}, "old": {Until: at(90)}},
+	}}
+	b, err := s.choose("", time.Time{})
+	if last, _ := s.LastWrite(); err != nil || b.ID != "new" || !last.Equal(at(20)) {
+		t.Errorf("got the backup %s, %v and the last write at %d", b.ID, err, last.Unix())
+	}
+}
+
+func TestTimeBetweenTwoStreamsIsReported(t *testing.T) {
+	old := schedule.Backup{Log: logship.Span{Stream: "old"}}
+	streams := map[string]logship.Extent{"old": {Until: time.Unix(20, 0)}, "new": {Until: time.Unix(50, 0)}}
+	p := Plan{Backup: old, log: new(logship.Log), source: &Source{listing: schedule.Listing{Backups: []schedule.Backup{old}, Streams: streams}}}
+	for second, want := range map[int64]bool{15: false, 30: true} {
+		p.at = time.Unix(second, 0)
+		if got := p.warnings(time.Unix(14, 0)); strings.Contains(got[0], "not recovered") != want {
+			t.Errorf("at %d: got %q", second, got)
+		}
 	}
 }

@@ -79,7 +79,8 @@ func (p *Plan) Run(ctx context.Context, store Store, data string, progress Progr
 		result.Warnings = append(result.Warnings, "the backup is inconsistent, so messages between objects may be lost or repeated")
 	}
 	if len(r.store.list) > 0 {
-		result.Warnings = append(result.Warnings, `the backup lacks some data; start the station, and run "station health" for details`)
+		result.Warnings = append(result.Warnings,
+			`the backup lacks data that the old server could not read, as "station health" will show; an earlier --at may have it`)
 	}
 	return result, p.explain(err)
 }
@@ -246,7 +247,7 @@ func (r *replay) commit(ctx context.Context, c storage.Commit, at time.Time) err
 	if info := r.imported[c.Object]; c.Sequence <= info.Sequence { // the export includes this commit
 		info.Due, info.Absent, info.Position = c.Due, c.Absent, c.Position
 		r.imported[c.Object] = info
-		return nil
+		return r.dropUploads(ctx, &c)
 	}
 	delete(r.imported, c.Object)
 	r.batch, r.times, r.size = append(r.batch, c), append(r.times, at), r.size+sizeOf(&c)
@@ -254,6 +255,16 @@ func (r *replay) commit(ctx context.Context, c storage.Commit, at time.Time) err
 		return nil
 	}
 	return r.flush()
+}
+
+// dropUploads discards the uploads of a commit that is not stored.
+func (r *replay) dropUploads(ctx context.Context, c *storage.Commit) (err error) {
+	for _, f := range c.Files {
+		if f.Upload != "" {
+			err = cmp.Or(err, r.store.store.DropUpload(ctx, c.Object, f.Upload))
+		}
+	}
+	return err
 }
 
 // sizeOf estimates the size of a commit in bytes.

@@ -47,7 +47,7 @@ func ranges(backups []Backup, streams map[string]logship.Extent) (all []Range) {
 	for name, extent := range streams {
 		r := Range{Until: extent.Until, Stream: name}
 		for _, b := range backups {
-			if b.Log.Stream == name && !b.Log.Time.Before(extent.From) && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
+			if b.Log.Stream == name && b.Log.First >= extent.First && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
 				r.From = b.Log.Time
 			}
 		}
@@ -78,9 +78,8 @@ func (s *Scheduler) continuous(listed []Range) *Continuous {
 	return c
 }
 
-// annotate is like record.annotate. A backup is also foreign if its log has changes that this station lacks.
-func (s *Scheduler) annotate(r *record, found []Backup) []Backup {
-	backups := r.annotate(found)
+// markBehind marks the newest backups as foreign if their log has changes that this station lacks. It returns its argument.
+func (s *Scheduler) markBehind(backups []Backup) []Backup {
 	if s.Recorder == nil {
 		return backups
 	}
@@ -93,15 +92,28 @@ func (s *Scheduler) annotate(r *record, found []Backup) []Backup {
 	return backups
 }
 
-// reconcile tells the log which backups exist. They must be annotated.
-func (s *Scheduler) reconcile(ctx context.Context, backups []Backup) {
+// reconcile tells the log which backups exist. They must be annotated. The error is that of logship.Recorder.Reconcile.
+func (s *Scheduler) reconcile(ctx context.Context, found Listing) error {
+	if s.Recorder == nil {
+		return nil
+	}
 	var streams []string
-	for _, b := range backups {
-		if b.hasLog() {
+	for _, b := range found.Backups {
+		hasPieces := slices.ContainsFunc(found.Recoverable, func(r Range) bool { return r.Stream == b.Log.Stream })
+		if b.hasLog() && (hasPieces || found.Streams == nil) { // if the log could not be listed, the tag must do
 			streams = append(streams, b.Log.Stream)
 		}
 	}
-	s.Recorder.Reconcile(ctx, streams, isPaused(backups))
+	s.update(func() { s.hasRival = len(found.Backups) > 0 && found.HasRival(found.Backups[0]) })
+	return s.Recorder.Reconcile(ctx, streams, isPaused(found.Backups))
+}
+
+// HasRival reports whether the stream of another backup has gone on after a continuous backup.
+func (l *Listing) HasRival(b Backup) bool {
+	return b.Log.Stream != "" && slices.ContainsFunc(l.Backups, func(other Backup) bool {
+		end := l.Streams[other.Log.Stream].Until
+		return other.Log.Stream != b.Log.Stream && end.After(b.Supersedes) && end.After(b.Log.Time)
+	})
 }
 
 func (b *Backup) hasLog() bool { return b.Log.Stream != "" && b.State != Damaged }
@@ -109,14 +121,17 @@ func (b *Backup) hasLog() bool { return b.Log.Stream != "" && b.State != Damaged
 func (s *Scheduler) isUnprotected() bool { return s.Recorder != nil && !s.Recorder.Status().Protected }
 
 // watchRepository causes a new listing if the snapshots have changed: another station may have taken over, or the backups that the log
-// depends on may be gone. An idle station makes no requests.
+// depends on may be gone. Only a listing covers the logs, so there is also one every hour, and every minute after a takeover, when the old
+// server may still be running. An idle station makes no requests.
 func (s *Scheduler) watchRepository(ctx context.Context, now time.Time) {
 	if s.Recorder == nil || now.Sub(s.watched) < rivalInterval || s.Recorder.Status().Shipped.Before(s.watched.Add(-s.SyncInterval)) {
 		return
 	}
 	s.watched = now
 	ids, err := s.Recorder.Bucket.Snapshots(ctx)
-	if err == nil && !slices.Equal(ids, s.snapshots) { // health reports a bucket that does not respond to uploads
+	p := s.snapshot()
+	isDue := now.Sub(p.started) > time.Hour || now.Sub(p.record.Unlocked) < lockLifetime
+	if err == nil && (isDue || len(ids) == 0 || !slices.Equal(ids, s.snapshots)) { // health reports a bucket that does not respond
 		s.snapshots = ids
 		s.update(func() { s.stale = true })
 	}

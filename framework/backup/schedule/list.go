@@ -71,7 +71,7 @@ func (s *Scheduler) list(ctx context.Context, scheduled bool) (Listing, error) {
 		return all, nil
 	}
 	r, err := decode(s.Table.Records()) // after the listing, so that it has the series of a backup that has just been saved
-	all.Backups = s.annotate(&r, all.Backups)
+	all.Backups = s.markBehind(r.annotate(all.Backups))
 	if c := s.continuous(all.Recoverable); c != nil {
 		all.Recoverable = c.Recoverable
 	}

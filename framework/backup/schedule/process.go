@@ -124,6 +124,9 @@ func (p *process) failure(problem string) error {
 	if output := p.stderr.summary(p.secrets); output != "" {
 		problem += ": " + output
 	}
+	if strings.Contains(string(p.stderr.text), "already locked") {
+		problem += `. If that process has ended, run "restic unlock --remove-all", or wait 30 minutes`
+	}
 	return errs.New(errs.Unavailable, CodeFailed, "restic %s %s", p.Args[1], problem)
 }
 

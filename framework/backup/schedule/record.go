@@ -32,7 +32,7 @@ type record struct {
 }
 
 // annotate sorts the backups newest first and marks those that are foreign or damaged. Backups with a future timestamp are placed last.
-// Otherwise, they would count as the newest until the clock caught up with them.
+// Otherwise, they would count as the newest until the clock caught up with them. Among backups that have a number, that decides.
 func (r *record) annotate(backups []Backup) []Backup {
 	backups = slices.Clone(backups)
 	slices.SortStableFunc(backups, func(a, b Backup) int { return b.Time.Compare(a.Time) })
@@ -40,8 +40,13 @@ func (r *record) annotate(backups []Backup) []Backup {
 	if i := slices.IndexFunc(backups, func(b Backup) bool { return !b.isFromFuture(now) }); i > 0 {
 		backups = slices.Concat(backups[i:], backups[:i])
 	}
+	numbered := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return b.Number == 0 })
+	slices.SortStableFunc(numbered, func(a, b Backup) int { return b.Number - a.Number })
 	for i := range backups {
 		b := &backups[i]
+		if b.Number > 0 {
+			*b, numbered = numbered[0], numbered[1:]
+		}
 		b.Time = b.Time.Truncate(time.Second) // so that the time in a listing selects the backup
 		b.Foreign = !IsReplaced(b.ID) && b.Series != r.Series && !slices.Contains(r.Inherited, b.Series)
 		if slices.Contains(r.Damaged, b.ID) {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/backup/logship"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -506,4 +507,28 @@ func TestNothingIsPrunedAfterUnlocking(t *testing.T) {
 	f.wantFiles(0, recent, old)
 	must(t, f.backUp(t.Context(), time.Now().Add(31*time.Minute), false))
 	f.wantFiles(0, recent)
+}
+
+func TestNumbersOutrankClocks(t *testing.T) {
+	backups := parseBackups(t, "0g 1g 2g 3g", time.Now())
+	backups[0].Number, backups[2].Number = 1, 2
+	var got []string
+	for _, b := range new(record).annotate(backups) {
+		got = append(got, b.ID)
+	}
+	if want := []string{"2g", "1g", "0g", "3g"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestRangesNeedTheirPieces(t *testing.T) {
+	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
+	from := func(stream string, n int) Backup {
+		return Backup{Log: logship.Span{Stream: stream, First: n, Time: at(n)}}
+	}
+	got := ranges([]Backup{from("new", 70), from("new", 60), from("new", 50), from("cut", 30), from("gone", 20), from("old", 10), {}},
+		map[string]logship.Extent{"new": {First: 55, Until: at(80)}, "cut": {First: 31, Until: at(40)}, "old": {Until: at(15)}})
+	if want := []Range{{at(10), at(15), "old"}, {at(60), at(80), "new"}}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
 }
