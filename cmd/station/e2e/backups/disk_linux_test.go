@@ -34,7 +34,7 @@ func TestRestoreOnASmallDisk(t *testing.T) {
 		return site{serve(t, disk, env...), work}
 	}
 	const contents = `station state ls shop; station files ls shop -o tsv; station files get shop f9 - | cksum`
-	full := newServer(s3.env...)
+	full := newServer(s3.Env...)
 	full.run(`echo 'function GET() end' | station save shop -; station state set shop note early --text
 		station backup create --to early.tar; station state set shop note late --text`)
 	for i := range 10 {
@@ -44,7 +44,7 @@ func TestRestoreOnASmallDisk(t *testing.T) {
 	awaitIdle(t, full.Station, "scheduled")
 	full.run("station backup create --to full.tar; station backup create")
 
-	for source, env := range map[string][]string{"--from full.tar": nil, "--backup latest": s3.env} {
+	for source, env := range map[string][]string{"--from full.tar": nil, "--backup latest": s3.Env} {
 		empty := newServer(env...)
 		empty.run("station restore " + source)
 		if got := empty.run(contents); got != want {

@@ -4,11 +4,9 @@ package backups_test
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,36 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-const (
-	password  = "correct-horse-battery"
-	secretKey = "secret-key-of-the-bucket"
-)
-
-// s3Server is an S3-compatible server that has no bucket yet.
-type s3Server struct {
-	cmd    *exec.Cmd
-	folder string   // holds the buckets
-	env    []string // makes a station back up to this server
-}
-
-func startS3(t *testing.T) *s3Server {
-	testenv.Program(t, "restic")
-	address, folder := stationtest.FreeAddress(t), t.TempDir()
-	cmd := exec.Command(testenv.Program(t, "rclone"), "serve", "s3", folder, "--addr", address, "--auth-key", "stationkey,"+secretKey,
-		"--config", "", "--cache-dir", t.TempDir())
-	stationtest.RunProxy(t, cmd)
-	testenv.Until(t, "the S3 server listens", func() bool {
-		conn, err := net.Dial("tcp", address)
-		return err == nil && conn.Close() == nil
-	})
-	return &s3Server{cmd: cmd, folder: folder, env: []string{
-		"STATION_BACKUP_TO=s3:http://" + address + "/bucket",
-		"RESTIC_PASSWORD=" + password,
-		"RESTIC_CACHE_DIR=" + t.TempDir(),
-		"AWS_ACCESS_KEY_ID=stationkey",
-		"AWS_SECRET_ACCESS_KEY=" + secretKey,
-	}}
-}
+func startS3(t *testing.T) *stationtest.S3 { return stationtest.StartS3(t, stationtest.S3Options{}) }
 
 // documented returns the shell commands on a page, without sudo.
 func documented(t *testing.T, page string) (commands string) {
@@ -62,8 +31,8 @@ func documented(t *testing.T, page string) (commands string) {
 // TestDisasterRecovery deletes a station's data and follows the guide to restore the data from S3.
 func TestDisasterRecovery(t *testing.T) {
 	t.Parallel()
-	s3, dir := startS3(t), newSite(t)
-	s := serve(t, dir, s3.env...)
+	s3, dir := stationtest.StartS3(t, stationtest.S3Options{NoBucket: true}), newSite(t)
+	s := serve(t, dir, s3.Env...)
 	awaitIdle(t, s, "verified_at")
 	run(t, s, `station run shop POST && station run shop POST
 		echo 'a logo' | station files put shop - logo.txt
@@ -76,14 +45,14 @@ func TestDisasterRecovery(t *testing.T) {
 	// Only the data folder is lost. The scripts remain, so the restarted station has objects to back up, but it must pause its backups.
 	s.Kill()
 	must(t, os.RemoveAll(filepath.Join(dir, "data")))
-	s = serve(t, dir, s3.env...)
+	s = serve(t, dir, s3.Env...)
 	awaitIdle(t, s, "backup_error")
 	run(t, s, "! station backup create", "Backups are paused")
 
 	s.Kill()
 	dir = t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "scripts"), 0o700))
-	s = serve(t, dir, s3.env...)
+	s = serve(t, dir, s3.Env...)
 	run(t, s, documented(t, "docs/how-to/disaster-recovery.md"), "Restored 2 objects")
 	if after := run(t, s, everything, ""); after != before {
 		t.Errorf("after the recovery:\n%s\nbefore:\n%s", after, before)
@@ -94,14 +63,7 @@ func TestDisasterRecovery(t *testing.T) {
 	awaitIdle(t, s, "verified_at")
 
 	// "restic check" detects a corrupted byte only if it is told to read the data as well as check the repository's structure.
-	packs, err := filepath.Glob(filepath.Join(s3.folder, "bucket", "data", "*", "*"))
-	must(t, err)
-	for _, pack := range packs {
-		content, err := os.ReadFile(pack)
-		must(t, err)
-		content[20] ^= 1
-		must(t, os.WriteFile(pack, content, 0o600))
-	}
+	s3.Inject(stationtest.S3Faults{Flip: func(r stationtest.S3Request) bool { return strings.HasPrefix(r.Key, "data/") }})
 	run(t, s, "! station backup verify", "failed verification: restic check failed")
 	run(t, s, "! station health", "critical The backups in")
 }
@@ -120,30 +82,31 @@ func TestAlerts(t *testing.T) {
 		if !strings.Contains(alerts.String(), want) {
 			t.Errorf("the alert does not contain %q", want)
 		}
-		if all := alerts.String() + s.Logs.String(); strings.Contains(all, password) || strings.Contains(all, secretKey) {
+		all := alerts.String() + s.Logs.String()
+		if strings.Contains(all, stationtest.ResticPassword) || strings.Contains(all, stationtest.S3SecretKey) {
 			t.Errorf("a secret was revealed:\n%s", all)
 		}
 	}
 	t.Run("wrong password", func(t *testing.T) {
 		t.Parallel()
 		s3, dir := startS3(t), newSite(t)
-		s := serve(t, dir, s3.env...)
+		s := serve(t, dir, s3.Env...)
 		awaitIdle(t, s, "verified_at")
 		s.Shutdown()
-		wantAlert(t, dir, append(s3.env, "RESTIC_PASSWORD="+password+"?"), func(*stationtest.Station) {}, "wrong password")
+		wantAlert(t, dir, append(s3.Env, "RESTIC_PASSWORD="+stationtest.ResticPassword+"?"), func(*stationtest.Station) {}, "wrong password")
 	})
 	t.Run("dead bucket", func(t *testing.T) {
 		t.Parallel()
 		s3 := startS3(t)
-		wantAlert(t, newSite(t), s3.env, func(s *stationtest.Station) {
+		wantAlert(t, newSite(t), s3.Env, func(s *stationtest.Station) {
 			awaitIdle(t, s, "verified_at")
-			must(t, s3.cmd.Process.Kill())
+			s3.Close()
 			s.Fetch(http.MethodPost, "/api/backups", nil, http.StatusAccepted)
 		}, "connection refused")
 	})
 	t.Run("wrong key", func(t *testing.T) {
 		t.Parallel()
-		env := slices.Concat(startS3(t).env, []string{"AWS_ACCESS_KEY_ID=revokedkey"})
+		env := slices.Concat(startS3(t).Env, []string{"AWS_ACCESS_KEY_ID=revokedkey"})
 		wantAlert(t, newSite(t), env, func(*stationtest.Station) {}, "does not exist in our records")
 	})
 	t.Run("full disk", func(t *testing.T) {
