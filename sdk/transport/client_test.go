@@ -11,7 +11,7 @@ import (
 
 // TestClient checks that X-Forwarded-For and X-Forwarded-Proto are accepted only from trusted proxies.
 func TestClient(t *testing.T) {
-	proxies := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	proxies := []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("203.0.113.7/32")}
 	for _, c := range []struct {
 		remote string
 		header []string
@@ -32,6 +32,14 @@ func TestClient(t *testing.T) {
 		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]:80"}, "2001:db8:1:2::9 true"},
 		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]"}, "2001:db8:1:2::9 true"},
 		{"[::ffff:192.0.2.1]:80", nil, "192.0.2.1 false"},
+		{"[64:ff9b::192.0.2.1]:80", nil, "192.0.2.1 false"},
+		{"127.0.0.1:80", []string{"1.1.1.1, 64:ff9b::192.0.2.1"}, "192.0.2.1 true"},
+		{"127.0.0.1:80", []string{"1.1.1.1, 64:ff9b::127.0.0.1"}, "64:ff9b::7f00:1 true"},
+		{"[64:ff9b::127.0.0.1]:80", []string{"1.1.1.1"}, "64:ff9b::7f00:1 false"},
+		{"[64:ff9b::203.0.113.7]:80", []string{"1.1.1.1"}, "64:ff9b::cb00:7107 false"},
+		{"[64:ff9b::192.168.0.1]:80", nil, "64:ff9b::c0a8:1 false"},
+		{"[64:ff9b::169.254.0.1]:80", nil, "64:ff9b::a9fe:1 false"},
+		{"[64:ff9b::100.64.0.1]:80", nil, "64:ff9b::6440:1 false"},
 	} {
 		header := http.Header{"X-Forwarded-For": c.header, "X-Forwarded-Proto": {"http", "HTTPS"}}
 		r := &http.Request{RemoteAddr: c.remote, Header: header}
