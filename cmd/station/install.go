@@ -15,10 +15,20 @@ import (
 )
 
 func runInstall(cmd *cobra.Command, args []string) error {
-	if cli.Is(cmd, "dry-run") {
-		return install.DryRun(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr(), args[0])
+	o := install.Options{IsRunning: isRunning, Stderr: cmd.ErrOrStderr()}
+	if len(args) > 0 {
+		o.Name = args[0]
 	}
-	return install.Run(cmd.Context(), cmd.OutOrStdout(), args[0])
+	if cli.Is(cmd, "dry-run") {
+		return install.DryRun(cmd.Context(), cmd.OutOrStdout(), o)
+	}
+	return install.Run(cmd.Context(), cmd.OutOrStdout(), o)
+}
+
+// isRunning reports whether a station may be using the data folder.
+func isRunning(data string) bool {
+	_, _, err := stationOn(data, "")
+	return cli.ExitCode(err) != cli.Unreachable
 }
 
 // localStation is like ownStation, except that outside a project it returns the address of the systemd service created by "station

@@ -4,7 +4,6 @@ package install_test
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,16 +12,11 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/plugins/storage-postgres/pgtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// sandboxVariable is the environment variable that testdata/sandbox sets once it has hidden the machine's real folders.
-const sandboxVariable = "TEST_INSTALL_SANDBOX"
-
-// TestInstall runs each script in testdata as root in its own mount, network and process namespaces. Only systemctl is faked; see
-// testdata/sandbox and testdata/systemctl.
+// TestInstall runs each script in testdata in its own sandbox.
 func TestInstall(t *testing.T) {
-	if script := os.Getenv(sandboxVariable); script != "" {
+	if script := os.Getenv(stationtest.SandboxVariable); script != "" {
 		testscript.Run(t, testscript.Params{
 			Files:               []string{script},
 			RequireExplicitExec: true,
@@ -37,19 +31,6 @@ func TestInstall(t *testing.T) {
 		})
 		return
 	}
-	const mounts = `mount -t tmpfs tmpfs /run && mkdir /run/upper /run/work &&
-		mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc`
-	probe := exec.Command("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "sh", "-c", mounts)
-	if out, err := probe.CombinedOutput(); err != nil {
-		t.Skipf("this test needs root on Linux, with permission to create namespaces and overlay mounts: %v %s", err, out)
-	}
-	for _, name := range []string{"curl", "ip", "openssl", "setpriv", "systemd-analyze", "useradd"} {
-		testenv.Program(t, name)
-	}
-	binary, err := stationtest.Binary()
-	if err != nil {
-		t.Fatal(err)
-	}
 	scripts, err := filepath.Glob("testdata/*.txtar")
 	if err != nil || len(scripts) == 0 {
 		t.Fatalf("found no scripts: %v", err)
@@ -57,12 +38,7 @@ func TestInstall(t *testing.T) {
 	for _, script := range scripts {
 		t.Run(strings.TrimSuffix(filepath.Base(script), ".txtar"), func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc",
-				"bash", "testdata/sandbox", binary, script, os.Args[0], "-test.run=^TestInstall$", "-test.v")
-			out, err := cmd.CombinedOutput()
-			if err != nil || !strings.Contains(string(out), "--- PASS: TestInstall") {
-				t.Errorf("%v\n%s", err, out)
-			}
+			stationtest.RunInSandbox(t, script)
 		})
 	}
 }

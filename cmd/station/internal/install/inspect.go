@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/user"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,12 +32,17 @@ var settingsTemplate string
 
 var errNotRoot = errors.New("installing a service requires root; run the command with sudo, or add --dry-run to see what it would do")
 
+var errUnchanged = errors.New("nothing was changed")
+
 // installation holds the state of one run of the command.
 type installation struct {
+	Options
 	self        string // path of the running binary
 	packaged    bool   // a .deb or .rpm package provides the binary and the unit
 	hasUser     bool
 	newSettings []byte // the settings file to write; nil if one exists
+	variables   []byte // the content of the environment file
+	recovered   recovered
 
 	notes    []string // information for the operator
 	problems []error  // reasons not to start
@@ -43,14 +50,18 @@ type installation struct {
 	link string // the login link, set by the last step
 }
 
-// inspect examines the machine without changing it. It returns an error if name is invalid or the inspection fails. Unmet requirements are
-// recorded in the result's problems field.
-func inspect(ctx context.Context, name string) (*installation, error) {
-	domain, err := parseName(ctx, name)
-	if err != nil {
+// inspect examines the machine without changing it. It returns an error if the name is invalid or the inspection fails. Unmet requirements
+// are recorded in the result's problems field.
+func inspect(ctx context.Context, o Options) (*installation, error) {
+	variables, err := os.ReadFile(environmentFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && os.Geteuid() == 0 {
 		return nil, err
 	}
-	in := &installation{packaged: exists(packagedUnit)}
+	in := &installation{Options: o, packaged: exists(packagedUnit), variables: variables}
+	in.findRecovered(ctx)
+	if len(in.problems) > 0 { // it is unclear which settings to check
+		return nil, errors.Join(append(in.problems, errUnchanged)...)
+	}
 	in.self, err = os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("cannot locate the station executable: %w", err)
@@ -74,7 +85,7 @@ func inspect(ctx context.Context, name string) (*installation, error) {
 	if exists(operatorUnit) {
 		in.notes = append(in.notes, operatorUnit+" takes precedence over the bundled unit. Delete the file to use the bundled unit.")
 	}
-	settings, err := in.chooseSettings(ctx, domain)
+	settings, err := in.chooseSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -132,11 +143,32 @@ func (in *installation) checkPackage() {
 	}
 }
 
-// chooseSettings returns the settings that the service will use: the existing settings file if there is one, or new settings for the
-// domain.
-func (in *installation) chooseSettings(ctx context.Context, domain string) ([]byte, error) {
-	settings, err := os.ReadFile(SettingsFile)
+// sources returns the settings file in dir, with those variables of an environment file that affect the inspection.
+func sources(dir string, environment []byte) config.Sources {
+	settings := map[string]string{"STATION_DOMAIN": "domain", "STATION_DATA": "data", "STATION_BACKUP_TO": "to"}
+	src := config.Sources{File: filepath.Join(dir, config.FileName), Over: map[string]config.Override{}}
+	for _, variable := range settingVariables(string(environment)) {
+		name, value, _ := strings.Cut(variable, "=")
+		if settings[name] != "" && value != "" {
+			src.Over[settings[name]] = config.Override{Value: value, From: config.Variable, At: name}
+		}
+	}
+	return src
+}
+
+// chooseSettings returns the settings that the service will use: the recovered or existing settings file if there is one, or new settings.
+func (in *installation) chooseSettings(ctx context.Context) ([]byte, error) {
+	src := sources(cmp.Or(in.recovered.dir, folder), in.environment())
+	fromVariable := src.Over["domain"].Value
+	name := cmp.Or(in.Name, fromVariable)
+	domain, err := parseName(ctx, name)
+	if err != nil && name != "" {
+		return nil, err
+	}
+	settings, err := os.ReadFile(src.File)
 	switch {
+	case errors.Is(err, fs.ErrNotExist) && domain == "":
+		return nil, cli.Usage(`there are no settings yet; run "sudo station install NAME" with the server's host name or IP address`)
 	case errors.Is(err, fs.ErrNotExist):
 		if !isPublic(domain) {
 			return nil, cli.Usage("Let's Encrypt cannot issue a certificate for %s; use a public host name or IP address, "+
@@ -152,15 +184,17 @@ func (in *installation) chooseSettings(ctx context.Context, domain string) ([]by
 	case err != nil:
 		return nil, err
 	}
-	c, err := config.Load(ctx, config.Sources{File: SettingsFile})
+	c, err := config.Load(ctx, src)
 	switch {
 	case err != nil:
 		in.problems = append(in.problems, err)
 	case c.Domain == "":
-		in.problemf("%s does not set a domain; add the line domain = %q to the file", SettingsFile, domain)
-	case c.Domain != domain:
+		in.problemf("%s does not set a domain; add the line domain = %q to the file", src.File, cmp.Or(domain, "NAME"))
+	case fromVariable != "" && c.Domain != domain:
+		in.problemf("STATION_DOMAIN names this station %s; use that name, or change the variable in %s", c.Domain, environmentFile)
+	case domain != "" && c.Domain != domain:
 		in.problemf("this station is installed as %s; use that name, or set domain = %q in %s to rename the station",
-			c.Domain, domain, SettingsFile)
+			c.Domain, domain, src.File)
 	case !c.Storage.Shared:
 		in.checkBackups(c.Backup.To, c.Data)
 	}

@@ -36,15 +36,21 @@ const (
 const termsNotice = "The station obtains its certificates from Let's Encrypt and accepts the terms of service on your behalf:\n" +
 	"https://letsencrypt.org/repository/"
 
-// Run installs or updates the service for the given host name or IP address and prints a login link. It changes nothing if the machine does
-// not meet the requirements.
-func Run(ctx context.Context, stdout io.Writer, name string) error {
-	in, err := inspect(ctx, name)
+// Options holds the inputs of Run and DryRun.
+type Options struct {
+	Name      string                 // the host name or IP address; empty to use the domain setting
+	IsRunning func(data string) bool // reports whether a station is using a data folder
+	Stderr    io.Writer
+}
+
+// Run installs or updates the service and prints a login link. It changes nothing if the machine does not meet the requirements.
+func Run(ctx context.Context, stdout io.Writer, o Options) error {
+	in, err := inspect(ctx, o)
 	if err != nil {
 		return err
 	}
 	if len(in.problems) > 0 {
-		return errors.Join(append(in.problems, errors.New("nothing was changed"))...)
+		return errors.Join(append(in.problems, errUnchanged)...)
 	}
 	in.printNotes(stdout)
 	syscall.Umask(0o022) // the caller's umask must not hide new folders from the service's user
@@ -58,9 +64,9 @@ func Run(ctx context.Context, stdout io.Writer, name string) error {
 	return nil
 }
 
-// DryRun prints the steps that Run would take and writes any problems that would stop Run to stderr. It does not need root.
-func DryRun(ctx context.Context, stdout, stderr io.Writer, name string) error {
-	in, err := inspect(ctx, name)
+// DryRun prints the steps that Run would take and writes any problems that would stop Run to o.Stderr. It does not need root.
+func DryRun(ctx context.Context, stdout io.Writer, o Options) error {
+	in, err := inspect(ctx, o)
 	if err != nil {
 		return err
 	}
@@ -71,7 +77,7 @@ func DryRun(ctx context.Context, stdout, stderr io.Writer, name string) error {
 	fmt.Fprintln(stdout, "\nThis was a dry run. Nothing was changed.")
 	for _, problem := range in.problems {
 		if !errors.Is(problem, errNotRoot) {
-			cli.PrintError(stderr, fmt.Errorf("the installation would fail: %w", problem))
+			cli.PrintError(o.Stderr, fmt.Errorf("the installation would fail: %w", problem))
 		}
 	}
 	return nil

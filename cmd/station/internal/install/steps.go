@@ -45,7 +45,18 @@ func (in *installation) steps() []step {
 	if !in.hasUser {
 		steps = append(steps, step{"Create the system user " + userName, createUser})
 	}
-	if in.newSettings != nil {
+	if in.recovered.dir != "" {
+		steps = append(steps, step{"Prepare " + folder + " for the recovered station", reclaimFolder})
+	}
+	if in.recovered.hasData {
+		steps = append(steps, step{"Move the recovered data to " + serviceData, in.moveData})
+	}
+	if in.recovered.variables != nil {
+		steps = append(steps, step{"Move the recovered variables to " + environmentFile, in.moveVariables})
+	}
+	if in.recovered.dir == "." {
+		steps = append(steps, step{"Write " + SettingsFile + " and remove the station from the current folder", in.finishMove})
+	} else if in.newSettings != nil {
 		steps = append(steps, step{"Create " + folder + " with the settings file station.hcl", in.createFolder})
 	} else {
 		steps = append(steps, step{"Keep the settings and data in " + folder, claimFolder})
@@ -53,7 +64,8 @@ func (in *installation) steps() []step {
 	binary := localBinary
 	if in.packaged {
 		binary = packagedBinary
-		steps = append(steps, step{"Check the settings with " + binary, func(ctx context.Context) error { return validate(ctx, binary) }})
+		check := func(ctx context.Context) error { return in.validate(ctx, binary) }
+		steps = append(steps, step{"Check the settings with " + binary, check})
 	} else {
 		steps = append(steps,
 			step{"Check the settings and install this binary as " + binary, in.installBinary},
@@ -142,7 +154,7 @@ func (in *installation) installBinary(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(localBinary, binary, 0o755, func(staged string) error { return validate(ctx, staged) })
+	return replaceFile(localBinary, binary, 0o755, func(staged string) error { return in.validate(ctx, staged) })
 }
 
 func installUnit(context.Context) error { return replaceFile(localUnit, unit, 0o644, nil) }
@@ -172,16 +184,12 @@ func replaceFile(path string, content []byte, mode fs.FileMode, prepare func(sta
 }
 
 // validate checks the settings file together with the settings in the environment file.
-func validate(ctx context.Context, binary string) error {
+func (in *installation) validate(ctx context.Context, binary string) error {
 	cmd, err := stationCommand(ctx, binary, "config", "validate", SettingsFile)
 	if err != nil {
 		return err
 	}
-	variables, err := os.ReadFile(environmentFile)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	cmd.Env = append(cmd.Env, settingVariables(string(variables))...)
+	cmd.Env = append(cmd.Env, settingVariables(string(in.environment()))...)
 	if _, err := output(cmd); err != nil {
 		return fmt.Errorf("%w\nthe service was not changed", err)
 	}
@@ -189,7 +197,7 @@ func validate(ctx context.Context, binary string) error {
 }
 
 // settingVariables returns the STATION_ variables in a systemd environment file. It supports one variable per line, with
-// optional quotes around the value, but no escape sequences.
+// optional quotes around the value.
 func settingVariables(text string) []string {
 	var variables []string
 	for line := range strings.Lines(text) {
@@ -199,6 +207,9 @@ func settingVariables(text string) []string {
 			continue
 		}
 		if len(value) >= 2 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0] {
+			if value[0] == '"' {
+				value = strings.NewReplacer(`\\`, `\`, `\"`, `"`, `\$`, `$`, "\\`", "`").Replace(value)
+			}
 			value = value[1 : len(value)-1]
 		}
 		variables = append(variables, name+"="+value)
