@@ -53,7 +53,8 @@ func TestDisasterRecovery(t *testing.T) {
 	dir = t.TempDir()
 	must(t, os.Mkdir(filepath.Join(dir, "scripts"), 0o700))
 	s = serve(t, dir, s3.Env...)
-	run(t, s, documented(t, "docs/how-to/disaster-recovery.md"), "Restored 2 objects")
+	guide := stationtest.CodeBlocks(t, "docs/how-to/disaster-recovery.md")
+	run(t, s, strings.ReplaceAll(guide[len(guide)-1].Text, "sudo ", ""), "Restored 2 objects")
 	if after := run(t, s, everything, ""); after != before {
 		t.Errorf("after the recovery:\n%s\nbefore:\n%s", after, before)
 	}
