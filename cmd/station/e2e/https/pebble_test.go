@@ -1,4 +1,4 @@
-//go:build slow || browser
+//go:build slow || external || browser
 
 package https_test
 
