@@ -54,7 +54,7 @@ func runRecover(cmd *cobra.Command, args []string) error {
 	if marker.Stage != recovery.Rehearsal {
 		return fmt.Errorf("the data folder %s is not in rehearsal, so there is nothing to take over", c.Data)
 	}
-	if _, _, err := stationOn(c.Data, ""); cli.ExitCode(err) != cli.Unreachable {
+	if isRunning(c.Data) {
 		return fmt.Errorf("a station is running on the data folder %s; stop it first", c.Data)
 	}
 	fmt.Fprintln(cmd.OutOrStdout(), "The rehearsal's writes stay. To discard them, recover again in a new folder instead.")
