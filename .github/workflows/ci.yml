@@ -34,7 +34,7 @@ jobs:
             ~/.cache/go-build
           key: go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools.sum') }}
       - name: Install micromamba, with which .ci/run installs goreleaser, actionlint, restic and rclone
-        if: matrix.stage == 'external'
+        if: matrix.stage == 'external' || matrix.stage == 'browser'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -256,6 +256,7 @@ func (r *Recorder) end(cause error) {
 		r.Log.Warn("new changes are unprotected until the next backup", "cause", cause)
 		r.stream.ended = cause
 		r.expose()
+		timeutil.Wake(r.hurry)
 	}
 }
 

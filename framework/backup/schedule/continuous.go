@@ -68,7 +68,10 @@ func (s *Scheduler) continuous(listed []Range) *Continuous {
 	c := &Continuous{Protected: log.Protected, Recoverable: slices.Clone(listed)}
 	complete := time.Now()
 	if !log.Since.IsZero() {
-		c.Lag, complete = time.Since(log.Since), log.Shipped
+		c.Lag, complete = time.Since(log.Since), log.Since
+	}
+	if !log.Protected {
+		complete = log.Shipped
 	}
 	for i, r := range listed {
 		if r.Stream == log.Stream && complete.After(r.Until) {
@@ -165,7 +168,9 @@ func (s *Scheduler) lagReasons() []health.Reason {
 	switch {
 	case !log.Protected:
 		r.Problem = fmt.Sprintf("New changes are unprotected until the next backup to %s has finished.", Redact(s.To))
-		r.Advice = `The station starts that backup by itself. To retry it now, run "station backup create".`
+		if p := s.snapshot(); p.backup.err == nil && p.running == "" { // a failure has its own advice
+			r.Advice = `To start it now, run "station backup create".`
+		}
 	case !log.Since.IsZero() && lag > lagWarning+s.SyncInterval:
 		r.Problem = fmt.Sprintf("The backup in %s lacks the changes of the last %s.", Redact(s.To), health.Duration(lag))
 		r.Advice = "Check the bucket and the connection to it. The station keeps retrying."

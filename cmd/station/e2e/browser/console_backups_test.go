@@ -244,3 +244,25 @@ func TestConsoleListsSavedBackups(t *testing.T) {
 	o.waitForText("saved before a migration")
 	o.checkPage()
 }
+
+func TestConsoleShowsContinuousBackup(t *testing.T) {
+	t.Parallel()
+	s3 := stationtest.StartS3(t, stationtest.S3Options{})
+	s3.Inject(stationtest.S3Faults{Hang: stationtest.PackUploads})
+	cmd := stationtest.ServeCommand(t, t.TempDir(), t.TempDir())
+	cmd.Env = append(os.Environ(), s3.Env...)
+	s := stationtest.Launch(t, cmd)
+	o := newOperator(t, s.URL)
+	o.open("")
+	o.press("Backups")
+	o.waitForText("unprotected for")
+	s3.Heal()
+	s.AwaitProtected()
+	o.waitForText("up to date")
+	o.waitForText("Recoverable")
+	o.checkPage()
+	s3.Inject(stationtest.S3Faults{Hang: stationtest.LogUploads})
+	s.Fetch(http.MethodPost, "/api/backups/verify", nil, http.StatusAccepted) // writes to the audit trail
+	o.waitForText(" behind")
+	s3.Heal()
+}

@@ -63,8 +63,8 @@ function Lag({ log: { protected: isProtected, lag_seconds: lag, interval_seconds
 
 function Recoverable({ ranges }) {
   return html`${ranges.map(r => html`<div><${DayAndTime} t=${r.from} /> to <${DayAndTime} t=${r.until} /></div>`)}
-    <small>A restore uses only a backup. For any moment in between, see${' '}
-      <a href="/console/docs/how-to/disaster-recovery" target="_self">station recover</a>.</small>`;
+    <p>A restore uses only a backup. For any other moment, see${' '}
+      <a href="/console/docs/how-to/disaster-recovery" target="_self">station recover</a>.</p>`;
 }
 
 function Schedule({ status, recoverable }) {
