@@ -28,7 +28,7 @@ func documented(t *testing.T, page string) (commands string) {
 	return commands
 }
 
-// TestDisasterRecovery deletes a station's data and follows the guide to restore the data from S3.
+// TestDisasterRecovery deletes a station's data and follows the guide to restore the data from S3. It also covers "restic init".
 func TestDisasterRecovery(t *testing.T) {
 	t.Parallel()
 	s3, dir := stationtest.StartS3(t, stationtest.S3Options{NoBucket: true}), newSite(t)
@@ -94,7 +94,8 @@ func TestAlerts(t *testing.T) {
 		s := serve(t, dir, s3.Env...)
 		awaitIdle(t, s, "verified_at")
 		s.Shutdown()
-		wantAlert(t, dir, append(s3.Env, "RESTIC_PASSWORD="+stationtest.ResticPassword+"?"), func(*stationtest.Station) {}, "wrong password")
+		env := slices.Concat(s3.Env, []string{"RESTIC_PASSWORD=" + stationtest.ResticPassword + "?"})
+		wantAlert(t, dir, env, func(*stationtest.Station) {}, "wrong password")
 	})
 	t.Run("dead bucket", func(t *testing.T) {
 		t.Parallel()

@@ -111,8 +111,9 @@ func StartS3(t *testing.T, options S3Options) *S3 {
 	testenv.Program(t, "restic")
 	backend := &url.URL{Scheme: "http", Host: startS3Server(t)}
 	if !options.NoBucket {
-		cmd := exec.Command(testenv.Program(t, "rclone"), "copy", ResticTemplate(), ":s3:bucket/repository", "--config", "", "--transfers=1",
-			"--s3-provider=Other", "--s3-endpoint", backend.String(), "--s3-access-key-id", S3AccessKey, "--s3-secret-access-key", S3SecretKey)
+		cmd := exec.Command(testenv.Program(t, "rclone"), "copy", ResticTemplate(), ":s3:bucket/repository", "--config", "",
+			"--transfers=1", "--s3-provider=Other", "--s3-endpoint", backend.String(),
+			"--s3-access-key-id", S3AccessKey, "--s3-secret-access-key", S3SecretKey)
 		cmd.Env = []string{} // without the developer's AWS_ variables
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("creating the repository: %v\n%s", err, out)
@@ -131,7 +132,8 @@ func StartS3(t *testing.T, options S3Options) *S3 {
 	if options.TLS {
 		s.proxy.StartTLS()
 		file := filepath.Join(t.TempDir(), "ca.pem")
-		if err := WriteNew(file, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.proxy.Certificate().Raw}))); err != nil {
+		certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.proxy.Certificate().Raw})
+		if err := WriteNew(file, string(certificate)); err != nil {
 			t.Fatal(err)
 		}
 		s.Keys = slices.Clip(append(s.Keys, "RESTIC_CACERT="+file))
@@ -162,7 +164,8 @@ func seaweedCommand(t *testing.T, address string) *exec.Cmd {
 	cmd := exec.Command(testenv.Program(t, "weed"), "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.peers=none",
 		"-master.volumeSizeLimitMB=256", "-volume.max=32", "-filer.localSocket=filer.sock",
 		"-s3", "-s3.port="+port(address), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
-	for name := range strings.FieldsSeq("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
+	const ports = "master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc"
+	for name := range strings.FieldsSeq(ports) {
 		cmd.Args = append(cmd.Args, "-"+name, port(FreeAddress(t)))
 	}
 	cmd.Dir = t.TempDir()
