@@ -30,14 +30,20 @@ func (a shopAnswer) valid() bool {
 	return a.Times == 1 && (complete || declined || a.Status == 0 && strings.HasPrefix(fullAnswer, a.Text))
 }
 
+// providedQuestion is a question that the provider has accepted.
+type providedQuestion struct {
+	accepted time.Time
+	final    bool // false after a recovery to an earlier time, which can send the question again
+}
+
 // provide is the provider's handler. A request that it has accepted must not arrive again, not even from a restored station.
 func (s *shopRun) provide(w http.ResponseWriter, r *http.Request) {
 	id := strings.TrimPrefix(r.URL.Path, "/")
 	s.mu.Lock()
-	repeated := s.provided[id]
+	repeated := s.provided[id].final
 	declined := s.random.IntN(4) == 0
 	if !declined {
-		s.provided[id] = true
+		s.provided[id] = providedQuestion{accepted: time.Now(), final: true}
 	}
 	number := len(s.provided)
 	s.mu.Unlock()
@@ -87,7 +93,8 @@ func (s *shopRun) verifyProvider() {
 	defer s.mu.Unlock()
 	s.t.Logf("the provider has accepted %d questions; %v", len(s.provided), s.seen)
 	for _, w := range s.writes {
-		if w.outcome == refused && s.provided[w.id] {
+		_, provided := s.provided[w.id]
+		if w.outcome == refused && provided {
 			s.t.Errorf("the provider has received %+v", w)
 		}
 	}
@@ -96,7 +103,7 @@ func (s *shopRun) verifyProvider() {
 // ask sends a question to the shop's chat.
 func (v shopVisitor) ask() shopWrite {
 	s := v.run
-	w := shopWrite{kind: "questions", id: fmt.Sprint("w", s.lastID.Add(1)), shop: v.shop}
+	w := s.newWrite("questions", v.shop)
 	r, result := v.send("POST", chatPath+"/questions", map[string]any{"id": w.id, "provider": s.provider + "/" + w.id})
 	w.outcome = result
 	s.record(w)

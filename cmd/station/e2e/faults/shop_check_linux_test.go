@@ -149,13 +149,18 @@ func (s *shopRun) awaitSettled(what string, writes []shopWrite, station func() s
 	return shops
 }
 
-func (s *shopRun) verifyInvariants() {
-	shops := s.awaitSettled("all messages and jobs are done", s.writes, s.anyStation)
+// verifyReleases checks that every open shop exists and runs at least the last acknowledged release.
+func (s *shopRun) verifyReleases(shops map[string]shopState) {
 	for _, name := range s.shops {
 		if release := int64(shops[name].Release); release < s.live.Load() {
 			s.t.Errorf("%s runs release %d, but release %d was acknowledged", name, release, s.live.Load())
 		}
 	}
+}
+
+func (s *shopRun) verifyInvariants() {
+	shops := s.awaitSettled("all messages and jobs are done", s.writes, s.anyStation)
+	s.verifyReleases(shops)
 	for _, w := range s.writes {
 		if w.outcome != unknown && shops[w.shop].has(w) != (w.outcome == applied) {
 			s.t.Errorf("the shop disagrees with its client about %+v", w)

@@ -50,6 +50,8 @@ type shopRun struct {
 
 	provider string // the URL of the server that answers long requests
 
+	stopClients, stopReleases func()
+
 	lastID, responses atomic.Int64
 	// attempted is the newest release that was sent to a station, and live the newest that was acknowledged.
 	attempted, live atomic.Int64
@@ -57,9 +59,10 @@ type shopRun struct {
 	mu       sync.Mutex
 	shops    []string // only those whose creation was acknowledged
 	writes   []shopWrite
+	edits    []shopWrite // of the kinds "open", "release" and pageKinds; count is the release or the revision
 	backups  []shopBackup
-	provided map[string]bool // the questions that the provider has accepted
-	seen     map[string]int  // see note
+	provided map[string]providedQuestion // by ID
+	seen     map[string]int              // see note
 }
 
 // outcome is what a client knows about its request.
@@ -69,6 +72,7 @@ const (
 	applied outcome = "applied"
 	refused outcome = "refused"
 	unknown outcome = "unknown"
+	lost    outcome = "lost" // the station was recovered to a time before the request
 )
 
 // shopWrite is a request that changes a shop.
@@ -77,6 +81,8 @@ type shopWrite struct {
 	id, shop string
 	outcome  outcome
 	count    int // the number in the response
+
+	began, ended time.Time
 }
 
 // byMessage reports whether the write reaches its shop only after it has been acknowledged.
@@ -101,7 +107,7 @@ func eachSeed(t *testing.T, test func(s *shopRun)) {
 				longestFault: 2 * time.Second,
 				killed:       map[*stationtest.Process]bool{},
 				disks:        map[string]bool{},
-				provided:     map[string]bool{},
+				provided:     map[string]providedQuestion{},
 				seen:         map[string]int{},
 			}
 			provider := httptest.NewServer(http.HandlerFunc(s.provide))
@@ -128,26 +134,31 @@ func (s *shopRun) mountDisk(dir string) string {
 func (s *shopRun) run(rounds int, faults ...shopFault) {
 	faults = append(faults, s.kill, s.killPlugin, s.freeze, s.restart)
 	plan := testenv.RandFrom(s.random.Uint64()) // not shared with the clients, whose timing would change the faults
-	stop := s.startClients()
-	stopReleases := s.repeat(s.every(1500*time.Millisecond, s.paced(s.deploy)))
+	s.openShops()
+	s.startClients()
 	for range rounds {
-		plan.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
-		for left := faults; len(left) > 0; {
-			together := min(len(left), len(s.Members), 1+plan.IntN(3)/2)
-			s.disrupt(plan, left[:together])
-			left = left[together:]
-		}
+		s.round(plan, faults)
 	}
 	s.awaitResponses(100)
-	stopReleases() // each ends all live queries, which may leave them no time on a busy machine
+	s.stopReleases() // each ends all live queries, which may leave them no time on a busy machine
 	s.awaitCoverage()
-	stop()
+	s.stopClients()
 	for _, m := range s.Members { // only stored data counts
 		s.kill(m)
 	}
 	s.startKilled()
 	s.awaitSeen("answer interrupted")
 	s.verify()
+}
+
+// round applies each fault once, in random order.
+func (s *shopRun) round(plan *rand.Rand, faults []shopFault) {
+	plan.Shuffle(len(faults), func(a, b int) { faults[a], faults[b] = faults[b], faults[a] })
+	for left := faults; len(left) > 0; {
+		together := min(len(left), len(s.Members), 1+plan.IntN(3)/2)
+		s.disrupt(plan, left[:together])
+		left = left[together:]
+	}
 }
 
 // disrupt applies faults to different stations for a random time.
@@ -285,8 +296,8 @@ func (s *shopRun) repeat(steps ...func()) (stop func()) {
 	}
 }
 
-// startClients deploys the first release, opens two shops and starts the clients.
-func (s *shopRun) startClients() (stop func()) {
+// openShops deploys the first release and opens two shops.
+func (s *shopRun) openShops() {
 	testenv.Until(s.t, "the shop is open", func() bool {
 		if s.live.Load() == 0 {
 			s.deploy()
@@ -295,11 +306,16 @@ func (s *shopRun) startClients() (stop func()) {
 		}
 		return len(s.shops) == 2
 	})
+}
+
+// startClients starts new clients, and the releases.
+func (s *shopRun) startClients() {
 	order := s.every(50*time.Millisecond, func() { s.write("orders") })
 	transfer := s.every(50*time.Millisecond, func() { s.write("transfers") })
-	return s.repeat(order, order, order, transfer, transfer, transfer, s.shopper("cart:a"), s.shopper("cart:b"),
+	s.stopClients = s.repeat(order, order, order, transfer, transfer, transfer, s.shopper(), s.shopper(),
 		s.every(200*time.Millisecond, s.editor()), s.every(400*time.Millisecond, s.chat),
 		s.every(2*time.Second, s.paced(s.open)), s.every(1500*time.Millisecond, s.backUp))
+	s.stopReleases = s.repeat(s.every(1500*time.Millisecond, s.paced(s.deploy)))
 }
 
 // every adds a random pause before a step.
@@ -370,15 +386,29 @@ func (s *shopRun) anyShop() string {
 	return s.shops[s.random.IntN(len(s.shops))]
 }
 
+// newWrite returns a write that is about to be sent.
+func (s *shopRun) newWrite(kind, shop string) shopWrite {
+	return shopWrite{kind: kind, id: fmt.Sprint("w", s.lastID.Add(1)), shop: shop, began: time.Now()}
+}
+
 func (s *shopRun) record(w shopWrite) {
+	w.ended = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes = append(s.writes, w)
 }
 
+func (s *shopRun) recordEdit(w shopWrite) {
+	w.ended = time.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.edits = append(s.edits, w)
+}
+
 func (s *shopRun) open() {
 	name := fmt.Sprint("shop:s", s.lastID.Add(1))
 	if _, result := s.send("POST", "/objects/ledger", map[string]any{"to": name}); result == applied {
+		s.recordEdit(shopWrite{kind: "open", shop: name, outcome: applied})
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.shops = append(s.shops, name)
@@ -386,7 +416,7 @@ func (s *shopRun) open() {
 }
 
 func (s *shopRun) write(kind string) {
-	w := shopWrite{kind: kind, id: fmt.Sprint("w", s.lastID.Add(1)), shop: s.anyShop()}
+	w := s.newWrite(kind, s.anyShop())
 	r, result := s.send("POST", "/objects/"+w.shop+"/"+kind, map[string]any{"id": w.id, "to": s.anyShop(), "count": 1 + s.random.IntN(5)})
 	w.outcome, w.count = result, r.Count
 	s.record(w)
@@ -397,7 +427,8 @@ func (s *shopRun) write(kind string) {
 
 // shopper returns the step of a client that fills a cart, sometimes leaves it until it expires, and checks out. The cart must hold what
 // the client has put into it, and may be empty only after cartExpiry.
-func (s *shopRun) shopper(cart string) func() {
+func (s *shopRun) shopper() func() {
+	cart := fmt.Sprint("cart:c", s.lastID.Add(1))
 	var items int
 	var changed time.Time // when the last write began
 	return func() {
@@ -406,7 +437,7 @@ func (s *shopRun) shopper(cart string) func() {
 			pause = cartExpiry + time.Duration(s.random.Int64N(int64(time.Second)))
 		}
 		time.Sleep(pause)
-		began, w := time.Now(), shopWrite{kind: "items", id: fmt.Sprint("w", s.lastID.Add(1)), shop: s.anyShop()}
+		w := s.newWrite("items", s.anyShop())
 		if s.random.IntN(3) == 0 {
 			w.kind = "checkout"
 		}
@@ -419,13 +450,13 @@ func (s *shopRun) shopper(cart string) func() {
 		}
 		switch {
 		case result == unknown: // it may also run later, so the rest of the test uses another cart
-			cart, items = fmt.Sprint(cart[:len("cart:a")], w.id), 0
+			cart, items = "cart:"+w.id, 0
 		case result == applied || r.Status == http.StatusConflict:
 			expired := found == 0 && time.Since(changed) >= cartExpiry
 			if found != items && !expired && !s.lossy {
 				s.t.Errorf("%s had %d items, want %d; it was changed %v ago", cart, found, items, time.Since(changed))
 			}
-			items, changed = left, began
+			items, changed = left, w.began
 		}
 	}
 }
@@ -441,6 +472,7 @@ func (s *shopRun) deploy() {
 		files[name] = string(text)
 	}
 	if _, result := s.send("POST", "/api/deployments", apitypes.DeployRequest{Files: files}); result == applied {
+		s.recordEdit(shopWrite{kind: "release", count: int(n), outcome: applied})
 		s.live.Store(n)
 	}
 }

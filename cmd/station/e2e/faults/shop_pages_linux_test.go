@@ -99,10 +99,27 @@ func (s *shopRun) editor() func() {
 		v, kind := shopVisitor{run: s, shop: s.anyShop()}, pageKinds[s.random.IntN(len(pageKinds))]
 		page := v.shop + " " + kind
 		if possible[page] == nil {
-			possible[page] = []int{0}
+			possible[page] = s.possibleRevisions(v.shop, kind)
 		}
 		possible[page] = s.edit(v, kind, possible[page])
 	}
+}
+
+// possibleRevisions returns a page's last acknowledged revision, and the later ones whose outcome is unknown.
+func (s *shopRun) possibleRevisions(shop, kind string) []int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	possible := []int{0}
+	for _, w := range s.edits {
+		switch {
+		case w.shop != shop || w.kind != kind:
+		case w.outcome == applied:
+			possible = []int{w.count}
+		case w.outcome == unknown:
+			possible = append(possible, w.count)
+		}
+	}
+	return possible
 }
 
 // edit changes a page while it is cached and watched. It takes and returns the revisions that the page may show, in ascending order: the
@@ -126,7 +143,9 @@ func (s *shopRun) edit(v shopVisitor, kind string, possible []int) []int {
 	watchable := append(slices.Clone(possible), revision) // a watcher may lag behind
 	cached := read()
 	cached = cached && read() // only a repeated request is cached
+	began := time.Now()
 	_, result := v.send("PUT", path, map[string]any{"revision": revision})
+	s.recordEdit(shopWrite{kind: kind, shop: v.shop, outcome: result, count: revision, began: began})
 	if result == applied {
 		possible = nil
 	}
