@@ -77,6 +77,16 @@ func (r *report) compareCPU(t *testing.T, what string, cases [2]benchCase, most 
 // comparePairs is like compareCPU, but measures each of the two cases by calling run with its index (0 or 1).
 func (r *report) comparePairs(t *testing.T, what string, pairs int, most float64, run func(i int) measured) {
 	t.Helper()
+	got := cpuRatio(t, pairs, run)
+	r.addValue(t, what, times(got))
+	if testenv.Soak && got > most {
+		r.missTarget("%s: %.3f, want at most %v", what, got, most)
+	}
+}
+
+// cpuRatio returns the CPU time of run(1) relative to run(0), as the median of interleaved pairs.
+func cpuRatio(t *testing.T, pairs int, run func(i int) measured) float64 {
+	t.Helper()
 	var ratios []float64
 	for pair := range pairs {
 		var each [2]measured
@@ -91,8 +101,5 @@ func (r *report) comparePairs(t *testing.T, what string, pairs int, most float64
 	if len(ratios) == 0 {
 		t.Skip("the OS does not report CPU time")
 	}
-	r.addValue(t, what, times(stationtest.Median(ratios)))
-	if got := stationtest.Median(ratios); testenv.Soak && got > most {
-		r.missTarget("%s: %.3f, want at most %v", what, got, most)
-	}
+	return stationtest.Median(ratios)
 }

@@ -30,6 +30,9 @@ var (
 // postgresCases runs the cases that need PostgreSQL. It is nil unless the build tag external or soak is set.
 var postgresCases func(*testing.T, *report)
 
+// recoverCase measures continuous backup, which needs restic and rclone. It is nil unless the build tag external or soak is set.
+var recoverCase func(*testing.T, *report)
+
 // TestSpeed benchmarks a station with default settings, using a new station for each case. A response other than 200, or a count that does
 // not match the responses, fails the case and omits it from the results.
 func TestSpeed(t *testing.T) {
@@ -74,6 +77,9 @@ func TestSpeed(t *testing.T) {
 	t.Run("forwarded", r.forwarded)
 	t.Run("replicated", r.replicated)
 	t.Run("history", r.history)
+	if recoverCase != nil {
+		t.Run("recover", func(t *testing.T) { recoverCase(t, r) })
+	}
 	if *speedBase != "" {
 		t.Run("base", r.base)
 	}
