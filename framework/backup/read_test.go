@@ -213,7 +213,8 @@ func TestOnlyRecoveryReadsAnImage(t *testing.T) {
 		return nil
 	})
 	must(t, err)
-	if !slices.Equal(restored, []id.Object{"shop"}) || !slices.Equal(recovered, []id.Object{tokens, "shop"}) || meta.Objects["shop"].Due != 7 {
+	if !slices.Equal(restored, []id.Object{"shop"}) || !slices.Equal(recovered, []id.Object{tokens, "shop"}) ||
+		meta.Objects["shop"].Due != 7 {
 		t.Errorf("a restore reads %v, and a recovery %v with %v", restored, recovered, meta)
 	}
 	if m, err := ReadMachine(bytes.NewReader(image)); err != nil || string(m.Env) != "KEY=secret" {

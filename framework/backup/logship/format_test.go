@@ -23,9 +23,9 @@ var (
 		{Kind: Commits, Time: sampleTime, Commits: []storage.Commit{{
 			Object: "shop", Incarnation: 1, Sequence: 2, Stamp: stamp, RequestID: "r", Source: 3, Position: 4,
 			State: []storage.StateChange{{Key: "a", Value: []byte("1"), Stamp: stamp}, {Key: "b", Deleted: true, Stamp: stamp}},
-			Entries: []storage.Entry{
-				{ID: id.Entry{Station: "s", Boot: 1, Sequence: 2}, Time: sampleTime, Level: storage.Info, Message: "m", Fields: []byte("{}")},
-			},
+			Entries: []storage.Entry{{
+				ID: id.Entry{Station: "s", Boot: 1, Sequence: 2}, Time: sampleTime, Level: storage.Info, Message: "m", Fields: []byte("{}"),
+			}},
 			Version: &storage.Version{
 				Number: 3, Time: sampleTime, Author: "a", Message: "m", Hash: "h", Text: []byte("t"), Path: "p", NoHosts: true,
 				Uses: []storage.Use{{Module: "lib_m", Version: 1, Hash: "h", Skips: 2}},
@@ -90,7 +90,8 @@ func FuzzDecode(f *testing.F) {
 			_, err := io.Copy(io.Discard, io.LimitReader(r.Content, 3))
 			return err
 		}
-		if len(content) > 0 && decode(bytes.NewReader(content), visit) == nil && decode(bytes.NewReader(content[:len(content)-1]), visit) == nil {
+		isValid := len(content) > 0 && decode(bytes.NewReader(content), visit) == nil
+		if isValid && decode(bytes.NewReader(content[:len(content)-1]), visit) == nil {
 			t.Error("a truncated record was accepted")
 		}
 	})

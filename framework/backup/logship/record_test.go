@@ -173,7 +173,9 @@ func TestFailedListingDoesNotHideARival(t *testing.T) {
 	if stale.Reconcile(t.Context(), []string{s.span.Stream}, false) == nil {
 		t.Error("a backup was allowed without a look at the log")
 	}
-	testenv.Until(t, "a failing log allows backups", func() bool { return patient.Reconcile(t.Context(), []string{s.span.Stream}, false) == nil })
+	testenv.Until(t, "a failing log allows backups", func() bool {
+		return patient.Reconcile(t.Context(), []string{s.span.Stream}, false) == nil
+	})
 	s3.with(func() { s3.refuse = false })
 	if status := stale.reconcile(); status.Behind == "" {
 		t.Errorf("got %+v, want the copy to be behind", status)

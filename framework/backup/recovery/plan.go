@@ -145,8 +145,7 @@ func (p *Plan) warnings(reached time.Time) (all []string) {
 	last, _ := p.source.LastWrite() // choose has reported the error
 	hasReachedAt := p.log != nil && !p.at.IsZero() && !p.source.listing.Streams[p.Backup.Log.Stream].Until.Before(p.at)
 	if last.After(reached) && !hasReachedAt {
-		all = append(all, fmt.Sprintf("later changes were not recovered, because no log leads to them; the destination was last written at %s",
-			format(last)))
+		all = append(all, "later changes were not recovered, because no log leads to them; the last one is from "+format(last))
 	}
 	if p.log == nil || !p.at.IsZero() || all != nil {
 		all = append(all, `tokens and sessions that were revoked after the recovered time are valid again; check "station token ls"`)

@@ -224,7 +224,8 @@ func TestOldServersClockWasAhead(t *testing.T) {
 func TestTimeBetweenTwoStreamsIsReported(t *testing.T) {
 	old := schedule.Backup{Log: logship.Span{Stream: "old"}}
 	streams := map[string]logship.Extent{"old": {Until: time.Unix(20, 0)}, "new": {Until: time.Unix(50, 0)}}
-	p := Plan{Backup: old, log: new(logship.Log), source: &Source{listing: schedule.Listing{Backups: []schedule.Backup{old}, Streams: streams}}}
+	listing := schedule.Listing{Backups: []schedule.Backup{old}, Streams: streams}
+	p := Plan{Backup: old, log: new(logship.Log), source: &Source{listing: listing}}
 	for second, want := range map[int64]bool{15: false, 30: true} {
 		p.at = time.Unix(second, 0)
 		if got := p.warnings(time.Unix(14, 0)); strings.Contains(got[0], "not recovered") != want {

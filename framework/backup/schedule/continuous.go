@@ -195,8 +195,8 @@ func (c *Continuous) addMetrics(page *metrics.Page) {
 	page.Gauge("station_backup_lag_seconds", "Age of the oldest change that cannot be recovered yet, in seconds.", c.Lag.Seconds())
 	if n := len(c.Recoverable); n > 0 {
 		r := c.Recoverable[n-1]
-		page.Gauge("station_backup_recoverable_from_seconds", "Unix time at which the newest recoverable period starts.", float64(r.From.Unix()))
-		page.Gauge("station_backup_recoverable_until_seconds", "Unix time at which that period ends.", float64(r.Until.Unix()))
+		page.Gauge("station_backup_recoverable_from_seconds", "Start of the newest recoverable period (Unix time).", float64(r.From.Unix()))
+		page.Gauge("station_backup_recoverable_until_seconds", "End of the newest recoverable period (Unix time).", float64(r.Until.Unix()))
 	}
 }
 

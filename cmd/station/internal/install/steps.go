@@ -54,11 +54,12 @@ func (in *installation) steps() []step {
 	if in.recovered.variables != nil {
 		steps = append(steps, step{"Move the recovered variables to " + environmentFile, in.moveVariables})
 	}
-	if in.recovered.dir == "." {
+	switch {
+	case in.recovered.dir == ".":
 		steps = append(steps, step{"Write " + SettingsFile + " and remove the station from the current folder", in.finishMove})
-	} else if in.newSettings != nil {
+	case in.newSettings != nil:
 		steps = append(steps, step{"Create " + folder + " with the settings file station.hcl", in.createFolder})
-	} else {
+	default:
 		steps = append(steps, step{"Keep the settings and data in " + folder, claimFolder})
 	}
 	binary := localBinary
