@@ -260,9 +260,12 @@ func warnf(cmd *cobra.Command, format string, args ...any) {
 	cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf(format, args...))
 }
 
-// machineOf returns the settings and the secrets that a backup must hold. Flags become variables. The locations of the data and the
+// machineOf returns the settings and the secrets that restic must store. Flags become variables. The locations of the data and the
 // scripts are omitted, so that a drill on the same machine does not use them. So are restic's variables, which a recovery has already.
 func machineOf(cmd *cobra.Command, c *config.Config) (m backup.Machine, err error) {
+	if !schedule.IsRestic(c.Backup.To) {
+		return m, nil
+	}
 	names := slices.Concat(c.Env, c.Secrets, c.Storage.Command.Env)
 	for _, t := range c.Transports {
 		names = append(names, t.Command.Env...)

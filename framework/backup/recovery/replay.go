@@ -328,7 +328,7 @@ func (r *replay) remove(ctx context.Context, object id.Object) error {
 	return r.flush()
 }
 
-// finish gives the imported objects the fields that only a commit can set, and checks that every commit has fitted. earliest is the first
+// finish sets the fields of the imported objects that only a commit can set, and reports any refused commit. earliest is the first
 // time that the backup can recover.
 func (r *replay) finish(ctx context.Context, earliest time.Time) error {
 	for _, info := range r.imported {

@@ -105,13 +105,47 @@ func TestOldServerReturns(t *testing.T) {
 func TestTakeOverFromRunningStation(t *testing.T) {
 	t.Parallel()
 	s := protectedServer(t)
-	s.recovered("--take-over").shipNote("rival")
+	rival := s.recovered("--take-over")
+	rival.shipNote("rival")
 	s.s3.ResetRequests()
 	s.note("alive")
 	awaitRequests(t, s.s3, stationtest.LogUploads, 1)
 	wantText(t, s.run("! station backup create"), backupsPaused)
 	s.Shutdown()
 	wantText(t, emptyServer(t, s.s3).failToRecover(s.s3.Destination), "two stations")
+
+	rival.run("station backup verify")
+	rival.awaitHealth("Another station has written")
+	rival.run("station backup create")
+	rival.wantRecoverable("rival")
+}
+
+// TestLogIsDeleted stands for a lifecycle rule, or a copy of the repository that lacks the log.
+func TestLogIsDeleted(t *testing.T) {
+	t.Parallel()
+	s := protectedServer(t)
+	s.note("saved")
+	s.run("station backup create")
+	s.shipNote("logged")
+	s.lose()
+	inspectBucket(t, s.s3, "delete", "--include", "station-log/**")
+	wantText(t, emptyServer(t, s.s3).failToRecover(s.s3.Destination), "--no-log")
+	s.wantRecoverable("saved", "--no-log")
+}
+
+func TestMetricsAndPluginVariables(t *testing.T) {
+	t.Parallel()
+	s := emptyServer(t, startS3(t)).configure()
+	s.write("station.hcl", s.read("station.hcl")+`storage "tsv" { env = ["PLUGIN_KEY"] }`)
+	s.env = append(s.env, "PLUGIN_KEY=hunter2")
+	s.open().AwaitProtected()
+	metrics := string(s.Fetch(http.MethodGet, "/metrics", nil, http.StatusOK))
+	for _, want := range []string{"protected 1", "lag_seconds ", "recoverable_from_seconds ", "recoverable_until_seconds "} {
+		wantText(t, metrics, "\nstation_backup_"+want)
+	}
+	next := emptyServer(t, s.s3)
+	next.mustRecover(s.s3.Destination)
+	wantText(t, next.read("station.env"), "PLUGIN_KEY=hunter2")
 }
 
 // TestTwinsStartTogether checks that two copies of a stopped station never mix their logs.

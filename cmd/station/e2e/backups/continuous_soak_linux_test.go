@@ -72,3 +72,15 @@ func TestPiecesExpireWithTheirBackups(t *testing.T) {
 	s.wantRecoverable("first second third", "--at", kept)
 	emptyServer(t, s.s3).failToRecover(s.s3.Destination, "--at", expired)
 }
+
+func TestEmptiedBucketIsFilledAgain(t *testing.T) {
+	t.Parallel()
+	s := protectedServer(t)
+	inspectBucket(t, s.s3, "delete")
+	s.s3.ResetRequests()
+	s.shipNote("after")
+	time.Sleep(time.Minute)
+	awaitRequests(t, s.s3, stationtest.PackUploads, 1)
+	s.lose()
+	s.wantRecoverable("after")
+}
