@@ -168,9 +168,12 @@ func (b *Bucket) page(ctx context.Context, stream string, from int) (pieces []pi
 // Extent describes the pieces that a stream has in the bucket.
 type Extent struct {
 	First int       // the number of the first piece
+	Next  int       // the number after the last piece
 	Until time.Time // the time of the last piece
-	next  int
 }
+
+// Has reports whether the extent includes a span of its stream.
+func (e Extent) Has(s Span) bool { return e.First <= s.First && s.Last < e.Next }
 
 // Streams returns the extent of each stream, by name.
 func (b *Bucket) Streams(ctx context.Context) (map[string]Extent, error) {
@@ -192,7 +195,7 @@ func (b *Bucket) Streams(ctx context.Context) (map[string]Extent, error) {
 	}
 	all := map[string]Extent{}
 	for i, e := range extents {
-		if e.next > 0 {
+		if e.Next > 0 {
 			all[names[i]] = e
 		}
 	}
@@ -201,7 +204,7 @@ func (b *Bucket) Streams(ctx context.Context) (map[string]Extent, error) {
 
 // extent finds the end of a stream by exponential search, because a month's log can have millions of pieces.
 func (b *Bucket) extent(ctx context.Context, stream string) (e Extent, err error) {
-	for from, beyond, step := 0, math.MaxInt, pageSize; e.next < beyond; from = e.next + min(step, (beyond-e.next)/2) {
+	for from, beyond, step := 0, math.MaxInt, pageSize; e.Next < beyond; from = e.Next + min(step, (beyond-e.Next)/2) {
 		page, more, err := b.page(ctx, stream, from)
 		if err != nil {
 			return Extent{}, err
@@ -211,7 +214,7 @@ func (b *Bucket) extent(ctx context.Context, stream string) (e Extent, err error
 			continue
 		}
 		last := page[len(page)-1]
-		e.Until, e.next = last.time, last.number+1
+		e.Until, e.Next = last.time, last.number+1
 		if from == 0 {
 			e.First = page[0].number
 		}
@@ -228,7 +231,7 @@ func (b *Bucket) extent(ctx context.Context, stream string) (e Extent, err error
 func (b *Bucket) Trim(ctx context.Context, backups []Span, since time.Time) error {
 	streams, err := b.Streams(ctx)
 	for name, e := range streams {
-		needed, spared := e.next, e.Until.After(since)
+		needed, spared := e.Next, e.Until.After(since)
 		for _, s := range backups {
 			if s.Stream == name {
 				needed, spared = min(needed, s.First), false

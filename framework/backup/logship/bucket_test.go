@@ -79,7 +79,7 @@ func TestLongStreams(t *testing.T) {
 		s3 := newS3(t)
 		s3.plant("S", 5, 5+length)
 		e, err := s3.extent(t.Context(), "S")
-		if err != nil || e.First != 5 || e.next != 5+length || s3.requests > 15 {
+		if err != nil || e.First != 5 || e.Next != 5+length || s3.requests > 15 {
 			t.Errorf("%d pieces: got %+v, %v after %d requests", length, e, err, s3.requests)
 		}
 		l, err := s3.Follow(t.Context(), Span{Stream: "S", First: 5, Last: 5}, latest)

@@ -44,18 +44,13 @@ type Continuous struct {
 
 // ranges returns the period that each stream covers, oldest first.
 func ranges(backups []Backup, streams map[string]logship.Extent) (all []Range) {
-	for name, extent := range streams {
-		r := Range{Until: extent.Until, Stream: name}
-		for _, b := range backups {
-			if b.Log.Stream == name && b.Log.First >= extent.First && (r.From.IsZero() || b.Log.Time.Before(r.From)) {
-				r.From = b.Log.Time
-			}
-		}
-		if !r.From.IsZero() && !r.From.After(r.Until) {
-			all = append(all, r)
+	for _, b := range slices.SortedFunc(slices.Values(backups), func(a, b Backup) int { return a.Number - b.Number }) {
+		extent, exists := streams[b.Log.Stream]
+		isListed := slices.ContainsFunc(all, func(r Range) bool { return r.Stream == b.Log.Stream })
+		if exists && !isListed && extent.Has(b.Log) {
+			all = append(all, Range{b.Log.Time, extent.Until, b.Log.Stream})
 		}
 	}
-	slices.SortFunc(all, func(a, b Range) int { return a.Until.Compare(b.Until) })
 	return all
 }
 

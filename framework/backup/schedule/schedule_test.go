@@ -524,10 +524,11 @@ func TestNumbersOutrankClocks(t *testing.T) {
 func TestRangesNeedTheirPieces(t *testing.T) {
 	at := func(second int) time.Time { return time.Unix(int64(second), 0) }
 	from := func(stream string, n int) Backup {
-		return Backup{Log: logship.Span{Stream: stream, First: n, Time: at(n)}}
+		return Backup{Number: n, Log: logship.Span{Stream: stream, First: n, Last: n, Time: at(n)}}
 	}
+	between := func(first, next int) logship.Extent { return logship.Extent{First: first, Next: next, Until: at(next)} }
 	got := ranges([]Backup{from("new", 70), from("new", 60), from("new", 50), from("cut", 30), from("gone", 20), from("old", 10), {}},
-		map[string]logship.Extent{"new": {First: 55, Until: at(80)}, "cut": {First: 31, Until: at(40)}, "old": {Until: at(15)}})
+		map[string]logship.Extent{"new": between(55, 80), "cut": between(0, 30), "old": between(0, 15)})
 	if want := []Range{{at(10), at(15), "old"}, {at(60), at(80), "new"}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
