@@ -98,7 +98,7 @@ func ServePeer(link net.Conn, streams *Streams, station http.Handler) error {
 }
 
 // EncodeCommits serializes commits for another station. The results of several calls can be concatenated and decoded as
-// one list.
+// one list. The backup log stores this format, so later versions must be able to decode it.
 func EncodeCommits(commits []storage.Commit) ([]byte, error) {
 	return storagerpc.EncodeCommits(commits)
 }

@@ -219,6 +219,7 @@ func TestUnprotectedAfterCrash(t *testing.T) {
 	awaitRequests(t, s.s3, stationtest.PackUploads, 1)
 	s.awaitHealth("unprotected")
 	wantText(t, s.run("station backup ls"), "unprotected")
+	wantText(t, s.run("station backup ls"), "Recoverable: 2")
 	s.destroy()
 
 	next := emptyServer(t, s.s3)
