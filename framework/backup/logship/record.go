@@ -272,6 +272,7 @@ func (r *Recorder) expose() {
 type Status struct {
 	Stream    string
 	Protected bool      // the stream is running and has a backup, so each change becomes recoverable once it is uploaded
+	Ended     bool      // the stream takes no more changes
 	Since     time.Time // the oldest change that may be unrecoverable; zero if there is none
 	Shipped   time.Time // the last change that has been uploaded; zero if the stream has had none in this run
 	Err       error     // why the last upload has failed, or else why the stream has ended
@@ -288,6 +289,7 @@ func (r *Recorder) Status() Status {
 func (r *Recorder) status() Status {
 	s := r.stream
 	status := Status{Stream: s.name, Protected: r.exposed.IsZero(), Since: r.exposed, Shipped: s.shipped.time, Err: s.ended}
+	status.Ended = s.ended != nil
 	if status.Protected && len(s.queue) > 0 {
 		status.Since = s.queue[0].since
 	}

@@ -1,12 +1,15 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/backup/logship"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/metrics"
@@ -117,6 +120,19 @@ func (l *Listing) HasRival(b Backup) bool {
 func (b *Backup) hasLog() bool { return b.Log.Stream != "" && b.State != Damaged }
 
 func (s *Scheduler) isUnprotected() bool { return s.Recorder != nil && !s.Recorder.Status().Protected }
+
+// checkLog returns an error if a backup lacks its log because uploads have failed. If the stream has ended instead, nothing is wrong with
+// the destination: health shows the station as unprotected, and another backup is due.
+func (s *Scheduler) checkLog(m *backup.Manifest) error {
+	if s.Recorder == nil || m.Log.Stream != "" || stateOf(m) == Incomplete {
+		return nil
+	}
+	log := s.Recorder.Status()
+	if log.Ended {
+		return nil
+	}
+	return fmt.Errorf("the backup was saved, but its log was not: %s", describe(cmp.Or(log.Err, errors.New("the bucket did not respond"))))
+}
 
 // watchRepository causes a new listing if the snapshots have changed: another station may have taken over, or the backups that the log
 // depends on may be gone. Only a listing covers the logs, so there is also one every hour, and every minute after a takeover, when the old

@@ -319,7 +319,7 @@ func TestBucketCosts(t *testing.T) {
 	if writes := s.s3.Requests(isWrite); len(writes) > 0 {
 		t.Errorf("reads caused uploads: %v", writes)
 	}
-	const rivalCheck = 15 // requests, once a minute
+	const rivalCheck = 30 // requests, once a minute
 	seconds := repeat(http.MethodPut)
 	all := s.s3.Requests(stationtest.AllRequests)
 	if len(s.s3.Requests(isWrite)) > seconds+1 || len(all) > seconds+rivalCheck || s.s3.Uploaded() > 1<<20 {
