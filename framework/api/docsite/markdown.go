@@ -42,7 +42,8 @@ type Document struct {
 
 // Parse parses CommonMark with GitHub's tables.
 func Parse(markdown string) *Document {
-	d := &Document{source: []byte(markdown), markdown: goldmark.New(goldmark.WithExtensions(extension.Table))}
+	tables := extension.NewTable(extension.WithTableCellAlignMethod(extension.TableCellAlignAttribute)) // the CSP forbids inline styles
+	d := &Document{source: []byte(markdown), markdown: goldmark.New(goldmark.WithExtensions(tables))}
 	d.root = d.markdown.Parser().Parse(text.NewReader(d.source))
 	seen := map[string]bool{}
 	walk(d.root, func(node ast.Node) {

@@ -114,7 +114,7 @@ func TestBackupUnderLoad(t *testing.T) {
 		t.Errorf("the restored station has %d entries that do not match the backup's %d", len(got), len(want))
 	}
 	for i, sum := range uploaded {
-		if got[fmt.Sprintf("objects/o%d/files/000001", i)] != string(sum[:]) {
+		if got[fmt.Sprintf("objects/o%d/files/%x", i, sum)] != string(sum[:]) {
 			t.Errorf("o%d: the restored file differs from the uploaded one", i)
 		}
 	}
