@@ -19,7 +19,8 @@ import (
 var latest time.Time
 
 func TestEveryStorageMethodIsAccountedFor(t *testing.T) {
-	unlogged := strings.Fields("Boot Objects Due Instances Sizes Load State Logs Export Versions Version ReadUpload Files ReadFile Losses " +
+	unlogged := strings.Fields("Boot Objects Due Instances Sizes Load State Logs Export Versions Version ReadUpload Files " +
+		"ReadFile Losses " +
 		"Info Configure Health Metrics Close SetProcess Up " + // the plugin's life cycle
 		"Roster Acquire Own Revoke Renew Release " + // only for shared storage
 		"Commit") // a station uses only Begin; see TestStoreHasNoCommit in package server
