@@ -122,7 +122,7 @@ func TestAttacksInBrowser(t *testing.T) {
 	})
 
 	t.Run("an object that the console opens", func(t *testing.T) {
-		do(t, ctx, navigate(operator+"/console/"), chromedp.Evaluate[chromedp.Void]("location.assign('/console/open?object=trap')"))
+		do(t, ctx, navigate(operator+"/console/"), navigateBy("location.assign('/console/open?object=trap')"))
 		for _, p := range recorded.await(t, "trap", "bank") {
 			if p.way == "trap" && p.status != http.StatusForbidden {
 				t.Errorf("redirect to another object: the caller is %q, status %d", p.caller, p.status)

@@ -184,7 +184,7 @@ func TestSocketRenewal(t *testing.T) {
 
 	do(t, ctx, navigate("about:blank"))
 	bob.Want(`{"left":"ada"}`)
-	do(t, ctx, chromedp.Evaluate[chromedp.Void](`history.back()`))
+	do(t, ctx, navigateBy("history.back()"))
 	testenv.Until(t, "the page reconnects after the Back button", bothListen)
 	s.Shutdown()
 }

@@ -399,7 +399,7 @@ func TestConsoleSiblingSubdomain(t *testing.T) {
 	}
 	// Neither following a link from the sibling subdomain nor typing the URL makes an authenticated request.
 	const state = "/api/objects/bank/state"
-	evaluate[string](evil, fmt.Sprintf("location.href = %q", ownName+state))
+	do(t, evil.ctx, navigateBy(fmt.Sprintf("location.href = %q", ownName+state)))
 	evil.waitForText("You need to log in")
 	evil.visitor.open(ownName + state + "?key=balance")
 	evil.waitForText("You need to log in")

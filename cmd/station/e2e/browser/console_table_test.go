@@ -37,7 +37,7 @@ func TestConsoleQueries(t *testing.T) {
 	o.waitForText("101–200 of 250 rows")
 	o.write("Search values", "CAFE")
 	o.waitForRow("001 Café =rare 999 in 2 h")
-	do(t, o.ctx, chromedp.Evaluate[chromedp.Void]("history.back()"))
+	do(t, o.ctx, navigateBy("history.back()"))
 	o.waitForText("101–200 of 250 rows")
 
 	o.press("Add filter")

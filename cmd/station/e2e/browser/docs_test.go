@@ -17,7 +17,7 @@ func TestDocsInBrowser(t *testing.T) {
 	s := stationtest.LaunchIn(t, t.TempDir())
 	v.open(s.URL + "/console/account") // on a phone, this page has the link
 	v.waitForText("Docs")
-	do(t, v.ctx, chromedp.Evaluate[chromedp.Void](`document.querySelector('[aria-label="More pages"] a[href="/console/docs/"]').click()`))
+	do(t, v.ctx, navigateBy(`document.querySelector('[aria-label="More pages"] a[href="/console/docs/"]').click()`))
 	v.waitForText("Getting started")
 	v.checkAccessibility()
 

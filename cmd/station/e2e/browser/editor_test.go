@@ -51,7 +51,7 @@ func TestEditorInBrowser(t *testing.T) {
 	ann.waitForText("Saved.")
 
 	// The Back button must not pair Bob's old title with the digest of Ann's.
-	do(t, bob.ctx, chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
+	do(t, bob.ctx, navigateBy("history.back()"))
 	bob.waitForText("Remove the picture")
 	bob.press("Save")
 	waitForCondition(t, bob.ctx, "the editor responds", `/Saved\.|The other version/.test(document.body.innerText)`)

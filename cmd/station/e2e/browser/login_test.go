@@ -24,7 +24,7 @@ func TestBackAfterLogout(t *testing.T) {
 		waitForElementText(t, ctx, "h1", "Notes of ada")
 		do(t, ctx, chromedp.Click(chromedp.CSS("button")))
 		waitForElementText(t, ctx, "h1", "Log in")
-		do(t, ctx, chromedp.Evaluate[chromedp.Void]("history.back()"))
+		do(t, ctx, navigateBy("history.back()"))
 		var heading string
 		testenv.Until(t, "the browser has gone back", func() bool {
 			var err error

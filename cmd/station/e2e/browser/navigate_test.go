@@ -5,6 +5,7 @@ package browser_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -44,6 +45,19 @@ func navigate(url string) chromedp.Action[chromedp.Void] {
 			testenv.Backoff(began)
 		}
 		return nil
+	})
+}
+
+// navigateBy runs a script that may leave the page. The caller must wait for its effect.
+//
+// Use it instead of chromedp.Evaluate, which fails if the page is replaced before Chromium has sent the script's result.
+func navigateBy(script string) chromedp.Action[chromedp.Void] {
+	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		_, err := chromedp.Evaluate[chromedp.Void](script)(ctx, tab)
+		if err != nil && strings.Contains(err.Error(), "Inspected target navigated or closed") {
+			return nil
+		}
+		return err
 	})
 }
 

@@ -141,7 +141,7 @@ func TestOperatorInBrowser(t *testing.T) {
 	waitForElementText(t, ctx, "h1", "operator")
 	do(t, ctx, chromedp.Reload())
 	waitForElementText(t, ctx, "h1", "operator, known")
-	do(t, ctx, navigate("about:blank"), chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
+	do(t, ctx, navigate("about:blank"), navigateBy("history.back()"))
 	waitForElementText(t, ctx, "h1", "operator, known")
 	do(t, ctx, navigate("about:blank"), navigate(site))
 	waitForElementText(t, ctx, "h1", "operator, known")

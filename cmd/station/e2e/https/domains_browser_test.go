@@ -121,7 +121,8 @@ func (b browser) open(url string) {
 
 func (b browser) run(script string) {
 	b.t.Helper()
-	if err := chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](script)); err != nil {
+	err := chromedp.Do(b.ctx, chromedp.Evaluate[chromedp.Void](script))
+	if err != nil && !strings.Contains(err.Error(), "Inspected target navigated or closed") { // the script may leave the page
 		b.t.Fatal(err)
 	}
 }
