@@ -27,9 +27,6 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// envFile holds a recovered station's environment variables, in a form that both systemd and a shell can read.
-const envFile = "station.env"
-
 func runRecover(cmd *cobra.Command, args []string) error {
 	syscall.Umask(0o077) // also for the storage plugin
 	if len(args) > 0 {
@@ -38,7 +35,7 @@ func runRecover(cmd *cobra.Command, args []string) error {
 	if !cli.Is(cmd, "take-over") || slices.ContainsFunc([]string{"at", "backup", "no-log"}, cmd.Flags().Changed) {
 		return cli.Usage("name the destination of the backups, or pass only --take-over to end a rehearsal (see station recover --help)")
 	}
-	text, err := os.ReadFile(envFile)
+	text, err := os.ReadFile(recovery.EnvFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -75,7 +72,8 @@ func recoverFrom(cmd *cobra.Command, destination string) error {
 	if err != nil {
 		return err
 	}
-	c, err := recoveredConfig(cmd, &plan.Machine)
+	settings, env := plan.Machine.Settings, parseEnv(plan.Machine.Env)
+	c, err := recoveredConfig(cmd, settings, env)
 	if err != nil {
 		return err
 	}
@@ -99,7 +97,7 @@ func recoverFrom(cmd *cobra.Command, destination string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeMachine(cmd, c, &plan.Machine, destination); err != nil {
+	if err := writeMachine(cmd, c, settings, env, destination); err != nil {
 		return err
 	}
 	marker := recovery.Marker{Stage: recovery.Unfinished, Destination: destination, At: result.At}
@@ -143,16 +141,16 @@ func planRecovery(cmd *cobra.Command, destination string) (_ *recovery.Plan, err
 }
 
 // recoveredConfig loads the backup's settings without leaving them in the folder. An existing file or variable takes precedence.
-func recoveredConfig(cmd *cobra.Command, m *backup.Machine) (*config.Config, error) {
-	setVariables(parseEnv(m.Env), isSetting)
+func recoveredConfig(cmd *cobra.Command, settings []byte, env map[string]string) (*config.Config, error) {
+	setVariables(env, isSetting)
 	file, err := configFile(cmd)
 	if err != nil {
 		return nil, err
 	}
-	isStaged := file == "" && m.Settings != nil
+	isStaged := file == "" && settings != nil
 	if isStaged {
 		file = config.FileName + ".recovered"
-		if err := cmp.Or(folder.ReplaceFile(file, m.Settings), os.Setenv(configEnv, file)); err != nil {
+		if err := cmp.Or(folder.ReplaceFile(file, settings), os.Setenv(configEnv, file)); err != nil {
 			return nil, err
 		}
 	}
@@ -173,13 +171,12 @@ func recoveredConfig(cmd *cobra.Command, m *backup.Machine) (*config.Config, err
 	if c.Storage.Shared || c.Cluster.Join != "" {
 		return nil, errors.New(`only a standalone station can be recovered; use "station restore" for a cluster or shared storage`)
 	}
-	setVariables(parseEnv(m.Env), func(name string) bool { return slices.Contains(c.Storage.Command.Env, name) })
+	setVariables(env, func(name string) bool { return slices.Contains(c.Storage.Command.Env, name) })
 	return c, err
 }
 
 // writeMachine writes the files next to the data folder.
-func writeMachine(cmd *cobra.Command, c *config.Config, m *backup.Machine, destination string) error {
-	env := parseEnv(m.Env)
+func writeMachine(cmd *cobra.Command, c *config.Config, settings []byte, env map[string]string, destination string) error {
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
 		if value != "" && (env[name] != "" || isSetting(name) || schedule.IsRestic(destination) && schedule.ConfiguresRestic(name)) {
@@ -199,7 +196,7 @@ func writeMachine(cmd *cobra.Command, c *config.Config, m *backup.Machine, desti
 			warnf(cmd, "the station watches %s, whose files will replace the recovered code; empty it to keep that code", c.Scripts)
 		}
 	}
-	return errors.Join(writeNew(cmd, envFile, formatEnv(env)), writeNew(cmd, config.FileName, m.Settings))
+	return errors.Join(writeNew(cmd, recovery.EnvFile, formatEnv(env)), writeNew(cmd, config.FileName, settings))
 }
 
 // writeNew creates a file, unless the content is empty. If the file exists, it chooses another name.
@@ -250,10 +247,10 @@ func takeOver(cmd *cobra.Command, data string, marker recovery.Marker, ask bool)
 }
 
 func serveCommand() string {
-	if _, err := os.Stat(envFile); err != nil {
+	if _, err := os.Stat(recovery.EnvFile); err != nil {
 		return "station serve"
 	}
-	return "(set -a; . ./" + envFile + "; station serve)"
+	return "(set -a; . ./" + recovery.EnvFile + "; station serve)"
 }
 
 func warnf(cmd *cobra.Command, format string, args ...any) {

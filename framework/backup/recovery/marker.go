@@ -15,6 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
+// EnvFile holds a recovered station's environment variables, in a form that both systemd and a shell can read.
+const EnvFile = "station.env"
+
 // Stage tells how far the recovery of a data folder has come. It is the name of a file in that folder, which holds the Marker.
 type Stage string
 

@@ -21,9 +21,8 @@ import (
 )
 
 const (
-	dataName      = "data"
-	variablesName = "station.env"
-	serviceData   = folder + "/" + dataName
+	dataName    = "data"
+	serviceData = folder + "/" + dataName
 
 	// movingFolder exists in the current folder during a move. A data folder that has been copied is renamed into it before it is deleted.
 	movingFolder = ".station-moving"
@@ -66,13 +65,13 @@ func (in *installation) findRecovered(ctx context.Context) {
 	default:
 		data, tookOver = in.checkRecovery(ctx, folder)
 		info, err := os.Lstat(serviceData)
-		unclaimed := err == nil && info.IsDir() && isOwn(info) || exists(filepath.Join(folder, variablesName))
+		unclaimed := err == nil && info.IsDir() && isOwn(info) || exists(filepath.Join(folder, recovery.EnvFile))
 		if !tookOver || !unclaimed {
 			return
 		}
 		in.recovered.dir = folder
 	}
-	in.recovered.variables = in.readOwn(filepath.Join(in.recovered.dir, variablesName))
+	in.recovered.variables = in.readOwn(filepath.Join(in.recovered.dir, recovery.EnvFile))
 	if in.IsRunning(data) {
 		in.problemf("the recovered station is running; stop it first")
 	}
@@ -81,7 +80,7 @@ func (in *installation) findRecovered(ctx context.Context) {
 // checkRecovery returns the data folder of the station in dir, and whether that station was recovered and has taken over. It records a
 // problem if a recovery has not come that far.
 func (in *installation) checkRecovery(ctx context.Context, dir string) (data string, tookOver bool) {
-	variables, _ := os.ReadFile(filepath.Join(dir, variablesName)) // only to locate the data; readOwn checks the file
+	variables, _ := os.ReadFile(filepath.Join(dir, recovery.EnvFile)) // only to locate the data; readOwn checks the file
 	if dir == folder {
 		variables = append(variables, in.variables...)
 	}
@@ -203,7 +202,7 @@ func (in *installation) moveVariables(context.Context) error {
 	if err := replaceFile(environmentFile, in.environment(), 0o600, nil); err != nil {
 		return err
 	}
-	return os.Remove(filepath.Join(in.recovered.dir, variablesName))
+	return os.Remove(filepath.Join(in.recovered.dir, recovery.EnvFile))
 }
 
 // finishMove replaces the placeholder with the settings, and deletes the originals.
