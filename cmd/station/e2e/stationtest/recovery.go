@@ -4,10 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"regexp"
-	"slices"
 	"testing"
 	"time"
 
@@ -21,9 +18,8 @@ func (s *S3) TakeOver(t *testing.T, dir string, flags ...string) time.Time {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*Patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, program(t), append([]string{"recover", s.Destination, "--take-over", "--yes"}, flags...)...)
-	cmd.Dir, cmd.WaitDelay = dir, time.Second
-	cmd.Env = slices.Concat(os.Environ(), s.Keys, []string{"RESTIC_CACHE_DIR=" + t.TempDir()})
+	cmd := s.recoverCommand(ctx, t, dir, append([]string{s.Destination, "--take-over", "--yes"}, flags...))
+	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	t.Logf("%v:\n%s", cmd.Args[1:], out)
 	match := recoveredAsOf.FindSubmatch(out)

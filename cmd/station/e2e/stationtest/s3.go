@@ -237,7 +237,7 @@ func (s *S3) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// hold blocks while a request must hang, and returns the faults that apply afterward. It aborts the handler if the client gives up.
+// hold blocks while a request must hang, and returns the faults that apply afterward. It aborts the handler if the client disconnects.
 func (s *S3) hold(ctx context.Context, request S3Request) S3Faults {
 	for {
 		s.mu.Lock()
@@ -311,7 +311,12 @@ func (s *Station) AwaitProtected() {
 // The caller passes the destination, if any.
 func (s *S3) RecoverCommand(t *testing.T, dir string, args ...string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), program(t), append([]string{"recover"}, args...)...)
+	return s.recoverCommand(t.Context(), t, dir, args)
+}
+
+func (s *S3) recoverCommand(ctx context.Context, t *testing.T, dir string, args []string) *exec.Cmd {
+	t.Helper()
+	cmd := exec.CommandContext(ctx, program(t), append([]string{"recover"}, args...)...)
 	cmd.Dir = dir
 	cmd.Env = slices.Concat(os.Environ(), s.Keys, []string{"RESTIC_CACHE_DIR=" + t.TempDir()})
 	return cmd
