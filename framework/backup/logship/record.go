@@ -55,7 +55,7 @@ type Recorder struct {
 	shipper    sync.WaitGroup // runs ship for the current stream
 
 	mu       sync.Mutex
-	inFlight *sync.WaitGroup // the batches that have begun since the last call of settle
+	inFlight *sync.WaitGroup // the batches that have begun since the last call of awaitCommits
 	uploads  map[uploadID]staged
 	stream   *stream
 	exposed  time.Time // the oldest change that may be unrecoverable; zero while the stream is running and has a backup
@@ -102,8 +102,8 @@ func (r *Recorder) Begin(commits []storage.Commit, done func([]error)) {
 	})
 }
 
-// settle waits until every commit that storage has received is in the queue. Its calls must not overlap.
-func (r *Recorder) settle() {
+// awaitCommits waits until every commit that storage has received is in the queue. Its calls must not overlap.
+func (r *Recorder) awaitCommits() {
 	r.mu.Lock()
 	earlier := r.inFlight
 	r.inFlight = new(sync.WaitGroup)

@@ -94,7 +94,7 @@ func (r *Recorder) finish(ctx context.Context) error {
 	defer cancel()
 	fingerprint, err := r.fingerprint(quick) // first, so that a late commit either is uploaded or changes the fingerprint
 	if err == nil {                          // otherwise, storage may hang
-		r.settle()
+		r.awaitCommits()
 	}
 	s := r.stream
 	if status := r.Status(); s.held && status.Protected && !status.Since.IsZero() { // the station has only just started

@@ -209,7 +209,7 @@ func (r *Recorder) BeginBackup(ctx context.Context) (key []byte, end func() Span
 		r.replaceStream(s)
 	}
 	return s.key, func() Span {
-		r.settle()
+		r.awaitCommits()
 		r.mu.Lock()
 		r.add(Record{Kind: Commits}, nil, nil) // the backup needs a piece, and its time, even if nothing has changed
 		complete := s.ended == nil
