@@ -54,7 +54,7 @@ function common.try_again(key, seconds)
 end
 
 -- Converts a field to a string. A JSON body can make any field a table, which counts as empty.
-local function text(value) return (type(value) == "string" or type(value) == "number") and tostring(value) or "" end
+local function text(value) return type(value) == "string" and value or type(value) == "number" and tostring(value) or "" end
 common.text = text
 
 -- Removes leading and trailing spaces. The usual single pattern takes quadratic time, which a visitor could exploit.

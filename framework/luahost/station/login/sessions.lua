@@ -27,11 +27,12 @@ end
 
 local function session(token, name)
   if not name then return nil end
-  local account, browser = accounts.peek(name, crypto.sha256(token))
-  if works_here(browser) then return browser, account, token end
+  local hash = crypto.sha256(token)
+  local account, browser = accounts.peek(name, hash)
+  if works_here(browser) then return browser, account, token, hash end
 end
 
--- Returns the browser record, account and token for the login cookie, which holds a secret token and an account name. The cookie
+-- Returns the browser record, account, token and token's hash for the login cookie, which holds a token and an account name. The cookie
 -- outlives a logout, so the browser stays known and its owner can still log in while attackers are guessing passwords.
 -- The account lacks its sessions, so it must not be saved.
 function sessions.of_cookie(call) return session(text(call.cookies.login):match("^(%S+) (.+)$")) end
@@ -53,16 +54,16 @@ function sessions.of_call(call)
   local kind, token, name = bearer(call)
   if not kind then return sessions.of_cookie(call) end
   if kind == "login" then return session(token, name) end
-  local account = accounts.peek(name)
-  if works_here(account and account.keys and account.keys[crypto.sha256(token)]) then
-    return { is_key = true, api = true, ends = math.huge }, account, token
+  local hash, account = crypto.sha256(token), accounts.peek(name)
+  if works_here(account and account.keys and account.keys[hash]) then
+    return { is_key = true, api = true, ends = math.huge }, account, token, hash
   end
 end
 
 -- Works like sessions.of_call, but only for a session that has not ended. Its user may still have to set up a second factor.
 function sessions.current(call)
-  local browser, account, token = sessions.of_call(call)
-  if browser and browser.ends >= time.now() and not common.is_mounted(call) then return browser, account, token end
+  local browser, account, token, hash = sessions.of_call(call)
+  if browser and browser.ends >= time.now() and not common.is_mounted(call) then return browser, account, token, hash end
 end
 
 function sessions.is_recent(browser) return (browser.since or 0) > time.now() - recent end
@@ -75,23 +76,23 @@ function sessions.refuse_key()
   if has_key then fail(403, "key_not_allowed", common.say "key_not_allowed") end
 end
 
-local function set_end(name, token, ends)
+local function set_end(name, hash, ends)
   local account = accounts.existing(name)
-  account.browsers[crypto.sha256(token)].ends = ends
+  account.browsers[hash].ends = ends
   accounts.save(account)
 end
 
 function sessions.user(call)
-  local browser, account, token = sessions.current(call)
+  local browser, account, _, hash = sessions.current(call)
   if not browser or accounts.must_enroll(account) then return nil end
-  events.attach(topic(crypto.sha256(token)))
+  events.attach(topic(hash))
   events.attach(accounts.topic(account.name))
   -- Older releases did not mark a provider's sessions, so the account's credentials count too.
-  browser.fixed = browser.fixed or not common.settings.passwords or account.identities and not account.password
+  if not common.settings.passwords or account.identities and not account.password then browser.fixed = true end
   if call.method then scratch().parent = browser end -- a test function's own table has no method
   local ends = time.now() + session_ttl
   if not browser.fixed and browser.ends < ends - day and not call.listener then -- extend it once a day; a socket cannot set cookies
-    set_end(account.name, token, ends)
+    set_end(account.name, hash, ends)
     if not browser.api then call.cookies.login = call.cookies.login end
   end
   return account.name, account.role
@@ -127,8 +128,8 @@ end
 
 -- Replaces the session of the call's cookie, and saves the account.
 function sessions.set_cookie(call, account, token, browser)
-  local _, _, former = sessions.of_cookie(call)
-  if former then forget(account, crypto.sha256(former)) end
+  local _, _, _, former = sessions.of_cookie(call)
+  if former then forget(account, former) end
   add(account, token, browser)
   call.cookies.login = token .. " " .. account.name
 end
@@ -148,13 +149,13 @@ function sessions.revoke_key(name, hash)
 end
 
 function sessions.revoke(call)
-  local browser, account, token = sessions.of_call(call)
+  local browser, account, _, hash = sessions.of_call(call)
   if not browser then return end
-  if browser.is_key then return sessions.revoke_key(account.name, crypto.sha256(token)) end
-  set_end(account.name, token, 0)
-  events.close(topic(crypto.sha256(token)))
+  if browser.is_key then return sessions.revoke_key(account.name, hash) end
+  set_end(account.name, hash, 0)
+  events.close(topic(hash))
   -- Chrome keeps even no-store pages in its back/forward cache until a cookie changes, and the login cookie does not change.
-  if not browser.api and not call.listener then call.cookies.logout = { value = crypto.sha256(token):sub(1, 8), max_age = 60 } end
+  if not browser.api and not call.listener then call.cookies.logout = { value = hash:sub(1, 8), max_age = 60 } end
 end
 
 return sessions
