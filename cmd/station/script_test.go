@@ -274,7 +274,7 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	cmd := exec.Command(ts.Getenv("STATION"), append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
 	cmd.Dir = ts.MkAbs(".")
-	cmd.Env = append(os.Environ(), "HOME="+ts.Getenv("HOME"))
+	cmd.Env = slices.Concat(os.Environ(), s.storage.env, []string{"HOME=" + ts.Getenv("HOME")})
 	for i, arg := range args { // pass on the variables that the script has set
 		if i > 0 && (args[i-1] == "--env" || args[i-1] == "--secrets") && ts.Getenv(arg) != "" {
 			cmd.Env = append(cmd.Env, arg+"="+ts.Getenv(arg))

@@ -2,6 +2,7 @@ package stationtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/pem"
 	"fmt"
@@ -44,8 +45,9 @@ func ResticTemplate() string {
 
 // S3Options configures StartS3.
 type S3Options struct {
-	TLS      bool // serves HTTPS with a certificate that only RESTIC_CACERT makes trusted
-	NoBucket bool // leaves it to the station to run "restic init"
+	TLS        bool   // serves HTTPS with a certificate that only RESTIC_CACERT makes trusted
+	NoBucket   bool   // leaves it to the station to run "restic init"
+	Repository string // a folder to copy into the bucket instead of ResticTemplate
 }
 
 // S3 is a real S3 server behind a proxy that records requests and injects faults. The server is "rclone serve s3", or SeaweedFS if
@@ -111,7 +113,8 @@ func StartS3(t *testing.T, options S3Options) *S3 {
 	testenv.Program(t, "restic")
 	backend := &url.URL{Scheme: "http", Host: startS3Server(t)}
 	if !options.NoBucket {
-		cmd := exec.Command(testenv.Program(t, "rclone"), "copy", ResticTemplate(), ":s3:bucket/repository", "--config", "",
+		repository := cmp.Or(options.Repository, ResticTemplate())
+		cmd := exec.Command(testenv.Program(t, "rclone"), "copy", repository, ":s3:bucket/repository", "--config", "",
 			"--transfers=1", "--s3-provider=Other", "--s3-endpoint", backend.String(),
 			"--s3-access-key-id", S3AccessKey, "--s3-secret-access-key", S3SecretKey)
 		cmd.Env = []string{} // without the developer's AWS_ variables

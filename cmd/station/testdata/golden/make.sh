@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: make.sh RELEASE STATION
-# Uses the binary STATION to write one of every kind of stored data to the folder RELEASE, such as 0.2.0, which read.txtar reads back.
-# Never run it for a release that has been published. It needs curl, Python, PostgreSQL, and the ports 17001 to 17003.
+# Uses the binary STATION to write one of every kind of stored data to the folder RELEASE, such as 0.3.0, which read.txtar reads back.
+# Never run it for a release that has been published. It needs curl, Python, PostgreSQL, restic, rclone, and the ports 17001 to 17004.
 #
 # Nothing in the archives may depend on the date on which a test reads them.
 set -euo pipefail
@@ -53,8 +53,11 @@ member() {
   serve --station-id "station$1" --cluster-listen "127.0.0.1:1700$1" --join 127.0.0.1:17001 --join-token "$join_token"
 }
 call() { curl -fsS -X "$1" -H 'Content-Type: application/json' -d "{\"name\":\"${3-}\"}" "$(cat data/address)/objects/$2"; }
+as_user() { curl -fsS -b ../cookies -c ../cookies "${@:2}" "$(sed s/127.0.0.1/club.localhost/ data/address)/$1"; }
 deploy() { (cd "$work/project" && station deploy --url "$(cat "$OLDPWD/data/address")" --yes --message "$1"); }
-pack() { tar -czf "$out/$1.tar.gz" --exclude ballast --exclude replaced --owner 0 --group 0 "${@:2}"; }
+pack() {
+  tar -czf "$out/$1.tar.gz" --exclude ballast --exclude replaced --owner 0 --group 0 "${@:2}" -C "$work/standalone" login.txt
+}
 # recreate replaces an object with a backup, which pauses its jobs.
 recreate() { station rm --yes "$1"; station restore "$1" --from "$2"; }
 open_request() { call POST agent "http://$STATION_OUTGOING/"; await 'station jobs ls agent | grep ^open'; }
@@ -89,6 +92,17 @@ call POST cart:gone eve
 station rm --yes cart:gone
 await 'call GET cart:a | grep "\"indexed\":2"'
 call POST vault secret
+
+# An imported account, a removed one, and one with an API key and a second factor. Sessions expire, so no test reads them.
+call PATCH club bob
+call PUT club eve
+call DELETE club eve
+call PUT club ida
+as_user login -d 'name=ida&password=golden password'
+key=$(as_user login/keys -d 'action=create&name=golden' | grep -oE 'key_[A-Za-z0-9_-]+\.\w+')
+seed=$(as_user login/factor | tr -d ' ' | grep -oE '>[A-Z2-7]{32}<' | tr -d '<>')
+recovery=$(as_user login/factor -d "action=enable&otp=$(call GET "club/otp/$seed")" | grep -m 1 -oE '([a-z2-7]{4}-){3}[a-z2-7]{4}')
+echo "key=$key recovery=$recovery" >login.txt
 
 # A tenant with a mounted instance and a verified domain, and a retired name.
 station create team:ada '{"domain": "boards.example"}'
@@ -171,6 +185,37 @@ await 'call GET cart:a | grep "\"indexed\":2"'
 station cluster token >join-token.txt
 halt
 pack member station.hcl data token.txt join-token.txt
+
+# The same data in a bucket. The changes after the backup are only in the log.
+mkdir -p "$work/bucket/scripts" "$work/s3/bucket"
+cd "$work/bucket"
+cp -R "$golden/../../e2e/stationtest/testdata/restic" ../s3/bucket/repository
+export RESTIC_PASSWORD=correct-horse-battery RESTIC_CACHE_DIR=$work/cache AWS_ACCESS_KEY_ID=golden AWS_SECRET_ACCESS_KEY=golden
+rclone serve s3 ../s3 --addr 127.0.0.1:17004 --auth-key golden,golden --config '' &
+await 'curl 127.0.0.1:17004'
+printf '\nsecrets = ["API_KEY"]\nbackup {\n  to = "s3:http://127.0.0.1:17004/bucket/repository"\n}\n' |
+  cat ../project/station.hcl - >station.hcl
+API_KEY=golden-secret serve
+ready
+station restore --yes --from ../standalone/backup.tar
+echo 'function GET() end' | station save gone -
+await 'station backup create'
+snapshots=$(ls ../s3/bucket/repository/snapshots)
+station jobs resume shop
+station token create reader --can read >token.txt
+station rm --yes gone
+recreate vault ../standalone/backup.tar
+echo 'function POST(request) state.set("name", request.name) files.put("name.txt", request.name) log.info("logged") end' |
+  station save late -
+call POST late ada
+printf 'id,price\n1,2.5\n' >prices.csv
+station state import late price: prices.csv --key id --yes
+station create team:old
+call POST room:team.old.lobby coffee
+station rename team:old team:new --yes
+halt
+[ "$(ls ../s3/bucket/repository/snapshots)" = "$snapshots" ]
+pack bucket token.txt -C ../s3/bucket repository
 
 # The same data on PostgreSQL.
 chmod 755 "$work"
