@@ -29,7 +29,7 @@ type ImportPlan struct {
 	Saves     bool  `json:"saves,omitzero"`     // an undo cannot reverse the import, so the object is saved first
 	Continues bool  `json:"continues,omitzero"` // the rows finish an interrupted import, and share its reversal
 
-	Retyped string `json:"retyped,omitzero"` // a field in which another type replaces a string
+	Retyped string `json:"retyped,omitzero"` // a field in which another type replaces a string, or the reverse
 }
 
 // ImportChecked is the response to POST /api/objects/{id}/state/import/check.

@@ -2,7 +2,6 @@ package dataedit
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -180,7 +179,9 @@ func (im *Import) check(tx kernel.Tx, policy *history.Policy, undoLimit int64) e
 			p.New++
 		} else {
 			p.Replaced++
-			p.Retyped = cmp.Or(p.Retyped, retyped(old, row.Value))
+			if p.Retyped == "" {
+				p.Retyped = retyped(old, row.Value)
+			}
 		}
 		oldExpiry, expiry := row.expiries(tx)
 		p.Growth += stateBytes(row.Key, row.Value, expiry) - stateBytes(row.Key, old, oldExpiry)
@@ -198,11 +199,12 @@ func (im *Import) check(tx kernel.Tx, policy *history.Policy, undoLimit int64) e
 	return err
 }
 
-// retyped returns the name of a field that is a nonempty string in the old value, and something else in the next one.
+// retyped returns the name of a field that changes from a string to another type, or the reverse. Filling in a blank does not count.
 func retyped(old, next []byte) string {
 	before := gjson.ParseBytes(old).Map()
 	for name, v := range gjson.ParseBytes(next).ForEach {
-		if v.Type != gjson.String && before[name.Str].Str != "" {
+		was := before[name.Str]
+		if (was.Type == gjson.String) != (v.Type == gjson.String) && was.String() != "" {
 			return name.Str
 		}
 	}

@@ -47,8 +47,9 @@ func importRows(c *call) error {
 		return fmt.Errorf("nothing was imported: %w", err)
 	}
 	if r.Plan.Retyped != "" && table.LacksTypes {
-		return fmt.Errorf("nothing was imported, because the stored strings in the field %q would change their type; "+
-			"pass --text %s, or import JSON to convert them", r.Plan.Retyped, apitypes.ShellQuote(r.Plan.Retyped))
+		return fmt.Errorf("nothing was imported, because stored values in the field %q would change their type; "+
+			"pass --text %s if all are strings, or else check the column's cells or use JSON",
+			r.Plan.Retyped, apitypes.ShellQuote(r.Plan.Retyped))
 	}
 	if err := c.previewImport(table, &r.Plan); err != nil {
 		return err
@@ -152,7 +153,9 @@ func (c *call) previewImport(table *records.Table, p *apitypes.ImportPlan) error
 	fmt.Fprintf(out, "%s: %d to add, %d to replace, %d unchanged.\n",
 		cli.Counted(len(table.Rows), "row", "rows"), p.New, p.Replaced, p.Unchanged)
 	if p.Retyped != "" {
-		fmt.Fprintf(out, "Warning: The stored strings in the field %q change their type.\n", p.Retyped)
+		fmt.Fprintf(out, "Warning: Stored values in the field %q change their type.\n", p.Retyped)
+	} else if table.LacksTypes && p.New > 0 { // there are no stored values to compare with
+		fmt.Fprintln(out, "Warning: CSV has no types, so those above are inferred. An export with -o json keeps them exactly.")
 	}
 	if p.Continues {
 		fmt.Fprintln(out, "This finishes an interrupted import.")

@@ -124,7 +124,8 @@ func (t *Table) isTyped(cell string) bool {
 	}
 	v := gjson.Parse(cell)
 	if v.Type == gjson.Number {
-		return math.Abs(v.Num) < maxExact && !strings.ContainsAny(cell, "eE")
+		isTiny := t.isExport() && strings.Contains(cell[1:], "-") // as in 1e-07; no stored number has a positive exponent
+		return math.Abs(v.Num) < maxExact && (isTiny || !strings.ContainsAny(cell, "eE"))
 	}
 	return t.isExport() && (v.IsBool() || v.Type == gjson.JSON)
 }
