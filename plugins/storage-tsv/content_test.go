@@ -292,11 +292,16 @@ func namesAreDurable(t testing.TB) {
 func TestPowerCutDuringWipe(t *testing.T) { powerCutDuringWipe(t) }
 
 func powerCutDuringWipe(t testing.TB) {
+	powerCutDuringWipeWith(t, nil)
+	powerCutDuringWipeWith(t, map[string]string{"h": "two"}) // a new index hides that the old one is gone
+}
+
+func powerCutDuringWipeWith(t testing.TB, newFiles map[string]string) {
 	var fatalErr error
 	m := newMemFS()
 	s := memStore(t, m, &fatalErr)
 	put(t, s, 1, map[string]string{"f": "one", "g": "one"})
-	c := numberedCommit("a", 2)
+	c := fileCommit(t, s, 2, newFiles)
 	c.Incarnation = 2
 	if err := errors.Join(s.round(true), s.Commit(t.Context(), []storage.Commit{c})[0], s.round(false)); err != nil {
 		t.Fatal(err)
@@ -307,7 +312,8 @@ func powerCutDuringWipe(t testing.TB) {
 		if err := s.round(true); err != nil {
 			t.Fatal(err)
 		}
-		if names, _ := m.ReadDir("files/a"); len(names) > 0 {
+		names, _ := m.ReadDir("files/a")
+		if slices.Contains(names, "f") || slices.Contains(names, "g") || newFiles == nil && len(names) > 0 {
 			t.Fatalf("seed %d: remaining files: %v", seed, names)
 		}
 	}

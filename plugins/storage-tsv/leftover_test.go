@@ -112,8 +112,10 @@ func TestLeftoversOfDeletedObject(t *testing.T) {
 }
 
 // TestNewObjectInheritsNothing creates an object whose ID has tables that the object list does not know.
-func TestNewObjectInheritsNothing(t *testing.T) {
-	l := newLossy(t, t, func(*memFS) {})
+func TestNewObjectInheritsNothing(t *testing.T) { newObjectInheritsNothing(t, t) }
+
+func newObjectInheritsNothing(t *testing.T, tb testing.TB) {
+	l := newLossy(t, tb, func(*memFS) {})
 	l.must(l.round(true))
 	left := map[string][]byte{}
 	for name, data := range contentsOf(l.m) {
@@ -127,7 +129,7 @@ func TestNewObjectInheritsNothing(t *testing.T) {
 		files, err := l.Files(t.Context(), storage.FilesQuery{Object: "new", Limit: 10})
 		l.must(err)
 		if len(o.State)+len(files) > 0 || o.LostState {
-			t.Fatalf("the new object has %d keys and %d files; LostState = %v", len(o.State), len(files), o.LostState)
+			tb.Fatalf("the new object has %d keys and %d files; LostState = %v", len(o.State), len(files), o.LostState)
 		}
 		l.must(l.round(true))
 		l.powerCut()

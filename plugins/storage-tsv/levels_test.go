@@ -236,6 +236,11 @@ func TestMergeFails(t *testing.T) {
 func TestPowerCutInMerge(t *testing.T) { powerCutInMerge(t) }
 
 func powerCutInMerge(t testing.TB) {
+	powerCutInMergeAt(t, "write objects.tsv") // the object's row still lists state.tsv
+	powerCutInMergeAt(t, "remove state/a/state.tsv")
+}
+
+func powerCutInMergeAt(t testing.TB, step string) {
 	m := newMemFS()
 	var fatalErr error
 	s := memStore(t, m, &fatalErr)
@@ -245,13 +250,7 @@ func powerCutInMerge(t testing.TB) {
 	}
 	setKeys(t, s, 2, "a")
 	s.levels = levelSizes{recent: 1, middle: 1 << 20}
-	m.fail = func(op, name string) error {
-		if op == "remove" && name == "state/a/state.tsv" {
-			m.crashAt = m.ops
-			return errCrash
-		}
-		return nil
-	}
+	m.crashWhen(func(op, name string) bool { return op+" "+name == step })
 	_ = s.round(false)
 	if !m.crashed() {
 		t.Fatal("nothing was merged")

@@ -238,6 +238,7 @@ func syncWorkloads(t *testing.T) []workload {
 		{"TestRemovedStaysAway", removedStaysAway},
 		{"TestClosedLogIsNotLost", closedLogIsNotLost},
 		{"TestLeftoverStateFile", func(tb testing.TB) { leftoverStateFile(t, tb) }},
+		{"TestNewObjectInheritsNothing", func(tb testing.TB) { newObjectInheritsNothing(t, tb) }},
 		{"TestLossLastsUntilAccepted", func(tb testing.TB) { lossLastsUntilAccepted(t, tb) }},
 	} {
 		list = append(list, workload{c.name, []string{""}, func(t testing.TB, _ int) { c.run(t) }})
