@@ -29,6 +29,10 @@ func TestDevelopmentCommands(t *testing.T) {
 
 	p.binary = standard(t)
 	p.fails("config validate").has(`no bundled extension plugin "probe"`)
+
+	p.configure(`extention "probe" {}`)
+	p.fails("check").has(`Did you mean "extension"`)
+	p.fails("test").has(`Did you mean "extension"`)
 }
 
 func TestIsolation(t *testing.T) {
