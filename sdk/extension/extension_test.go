@@ -89,6 +89,7 @@ func TestValues(t *testing.T) {
 		{"unknown field", echo[record](), `{"di":1}`, 400, `bad input for f: unknown field "di"`},
 		{"nested bytes", echo[record](), `{"logo-png":"%"}`, 400,
 			`bad input for f: bytes inside a table must be encoded with crypto.base64`},
+		{"time", echo[*record](), `{"id":1,"at":7}`, 400, `bad input for f: at: Time.UnmarshalJSON: input is not a JSON string`},
 		{"trailing text", echo[int](), `1,000`, 400, `bad input for f: the input is not JSON; pass it with the json option`},
 		{"NaN", returning(math.NaN(), nil), ``, 400, `cannot encode the result: json: unsupported value: NaN`},
 		{"error", returning(0, errors.New("not now")), ``, 500, `not now`},
