@@ -3,6 +3,7 @@ package scripttest_test
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,8 +18,10 @@ import (
 	"github.com/dbbasic/station/framework/code/workspace/offline"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
 )
 
 func loader(t *testing.T, source string) func() (*luahost.VM, error) {
@@ -326,4 +329,35 @@ end`
 	if err != nil || r.Tests[0].Outcome != scripttest.Failed {
 		t.Errorf("got %+v, %v; want a failed test", r, err)
 	}
+}
+
+// TestSlowPureFunction checks that an extension's function has as much time as on a station: more in a job than in a call.
+func TestSlowPureFunction(t *testing.T) {
+	p, err := luahost.Compile([]byte(`local pdf = require "station.ext.pdf"
+function finished(response) state.set("status", response.status) end
+function test_call() assert(not http.fetch{ url = pdf.render }) end
+function test_job()
+  http.send{ url = pdf.render, done = "finished" }
+  test.advance(1)
+  assert(state.get("status") == 200)
+end`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.Settings.Extensions = map[string][]plugin.Function{"pdf": {{Name: "render", Effect: plugin.Pure}}}
+	p.Settings.Outgoing.CallExtension = func(_ *outgoing.Request, r *http.Request) (*http.Response, error) {
+		time.Sleep(30 * time.Second)
+		return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody, Request: r}, r.Context().Err()
+	}
+	p, _, err = p.Link(nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		r, err := scripttest.Run(t.Context(), func() (*luahost.VM, error) { return p.NewVM(luahost.DefaultLimits(), nil) }, options())
+		if err != nil {
+			t.Fatal(err)
+		}
+		wantOutcomes(t, r, "test_call passed", "test_job passed")
+	})
 }
