@@ -133,7 +133,8 @@ func (x importHandler) beginImport(ctx context.Context, object id.Object, p args
 		return nil, err
 	}
 	r, err := im.Begin(ctx, func() (r dataedit.Reversal, err error) {
-		r.RequestID, r.Command = x.req.id, fmt.Sprintf("station undo %s --request %s", object, apitypes.ShellQuote(x.req.id))
+		undo := revertRequest{By: x.author(), object: object}
+		r.RequestID, r.Command = undo.By.RequestID, undo.undoCommand()
 		if im.Plan.Saves {
 			r.Command, r.Caution, err = x.saveFirst(ctx, object, p.is("discard"))
 		}
