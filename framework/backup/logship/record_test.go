@@ -2,13 +2,18 @@ package logship
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/minio/minio-go/v7"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -181,4 +186,37 @@ func TestFailedListingDoesNotHideARival(t *testing.T) {
 	if status := stale.reconcile(); status.Behind == "" {
 		t.Errorf("got %+v, want the copy to be behind", status)
 	}
+}
+
+// slowLink reaches a fakeS3 without a network, so that it works with a fake clock.
+type slowLink struct{ s3 *fakeS3 }
+
+func (l slowLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.Method == http.MethodPut {
+		time.Sleep(stallTime * 2 / 3)
+	}
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	l.s3.ServeHTTP(w, httptest.NewRequestWithContext(r.Context(), r.Method, r.URL.String(), r.Body))
+	return w.Result(), nil
+}
+
+func TestStopWaitsWhileUploadsProgress(t *testing.T) {
+	// The shared zstd encoder and decoder create channels on first use, which must happen outside the bubble.
+	first := newStation(t, newS3(t))
+	first.commit(first, "small")
+	first.stop()
+	first.wantLog(latest, "small")
+
+	synctest.Test(t, func(t *testing.T) {
+		s3 := &fakeS3{objects: map[string][]byte{}}
+		client, err := minio.New("s3.test", &minio.Options{Region: "test", Transport: slowLink{s3}})
+		s3.Bucket = &Bucket{name: "bucket", client: func() (*minio.Client, error) { return client, err }}
+		s := newStation(t, s3)
+		s.commit(s, "large", strings.Repeat("x", 5_000_000)) // two pieces
+		s.stop()
+		s.wantLog(latest, "5000000 large")
+	})
 }

@@ -133,6 +133,19 @@ func TestReplayMatchesTheOriginal(t *testing.T) {
 	}
 }
 
+func TestSkippedCommitLeavesNoUpload(t *testing.T) {
+	store := newStore(t)
+	r := newReplay(store, t.TempDir())
+	r.imported["shop"] = storage.ObjectInfo{Sequence: 1}
+	must(t, r.apply(t.Context(), logship.Record{Kind: logship.Upload, Object: "shop", Name: "u", Content: strings.NewReader("x")}))
+	upload := r.uploads[[2]string{"shop", "u"}]
+	must(t, r.commit(t.Context(), storage.Commit{Object: "shop", Sequence: 1, Files: []storage.FileChange{{Upload: "u"}}}, time.Time{}))
+	_, _, err := store.ReadUpload(t.Context(), "shop", upload)
+	if upload == "" || !errs.Is(err, errs.NotFound) {
+		t.Errorf("reading the upload %q returned %v, want it to be gone", upload, err)
+	}
+}
+
 func TestCommitThatDoesNotFitIsDamage(t *testing.T) {
 	r := newReplay(newStore(t), t.TempDir())
 	c := storage.Commit{Object: "shop", Incarnation: 1, Sequence: 5, Stamp: hlc.Stamp{Time: 1, Station: "s"}}
