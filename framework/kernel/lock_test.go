@@ -12,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
@@ -184,6 +185,11 @@ func TestLateStartIsOverload(t *testing.T) {
 			_, err := s.call("slow", "POST")
 			wantKind(t, err, want)
 			succeed(t, first)
+
+			// A nested call gets only the time that its caller has left.
+			deadline := time.Now().Add(kernel.DefaultLimits().Time - queued)
+			_, err = s.Invoke(t.Context(), model.Call{Object: "slow", Method: "POST", Chain: []id.Object{"shop"}, Deadline: deadline})
+			wantKind(t, err, want)
 		})
 	}
 }
