@@ -77,6 +77,10 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 	for name, setting := range settings.Listed {
 		variables[name] = apitypes.DeployVariable{Setting: setting, Set: settings.Env[name] != "" || settings.Outgoing.Secrets[name] != ""}
 	}
+	notes := p.Notes()
+	if err := x.Backups.CheckFinished(ctx, ""); err != nil { // a refusal would block an urgent fix
+		notes = append(notes, sources.Note{Warning: true, Message: errs.From(err).Text() + " A restore may replace this deployment."})
+	}
 	return &apitypes.DeployPlan{
 		PlanID:       p.ID,
 		Ready:        p.Ready(),
@@ -86,7 +90,7 @@ func (x deploymentHandler) planDeployment(ctx context.Context, _ id.Object, _ ar
 		Conflicts:    convertAll(p.Conflicts, toDeployConflict),
 		Problems:     convertAll(p.Problems, toDeployProblem),
 		ProblemCount: p.ProblemCount,
-		Notes:        toNotes(p.Notes()),
+		Notes:        toNotes(notes),
 		Warnings:     toWarnings(p.Warnings),
 		Prunable:     orEmpty(p.Prunable),
 		Disowned:     orNil(convertAll(p.Disowned, func(c *deploys.Change) string { return c.Path })),

@@ -13,7 +13,6 @@ import (
 	"github.com/tidwall/gjson"
 
 	"github.com/dbbasic/station/framework/api/apitypes"
-	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -23,13 +22,10 @@ import (
 )
 
 // importHandler serves the steps of a dataedit.Import.
-type importHandler struct {
-	historyHandler
-	Backups *backup.Manager
-}
+type importHandler struct{ historyHandler }
 
 func (importHandler) bind(x *exchange, c *components) importHandler {
-	return importHandler{historyHandler{}.bind(x, c), c.Backups}
+	return importHandler{historyHandler{}.bind(x, c)}
 }
 
 // decodeImport is like readJSON, which would take about a seventh of an import's CPU time.

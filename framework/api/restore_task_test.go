@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // interrupt stops a restore after the given number of objects, and returns the ID of the backup that it has saved.
@@ -81,6 +83,40 @@ func openTeam(t *testing.T) *station {
 	s.do("POST", "/objects/room:team.ada.a", "").want(t, 200, "1")
 	s.do("POST", "/objects/room:team.ada.b", "").want(t, 200, "1")
 	return s
+}
+
+// TestOperationsDuringUnfinishedRestore checks the operations whose effect a rerun would discard, or whose result may be incomplete.
+func TestOperationsDuringUnfinishedRestore(t *testing.T) {
+	s := openTeam(t)
+	s.do("POST", "/api/objects/team:bob/create", "")
+	file := s.do("GET", "/api/backup/team:ada", "").body
+	begin := func(object string) response {
+		return s.do("POST", "/api/objects/"+object+"/state/import", `{"name":"n","plan":{"new":1}}`)
+	}
+	wantWarnings := func(want bool) {
+		t.Helper()
+		header := s.do("GET", "/api/objects?prefix=team:", "").Header.Get("X-Restore-Unfinished")
+		plan := s.do("POST", "/api/deployments/plan", `{"files":{"a.lua":"function GET() end"}}`, "Content-Type: application/json").body
+		if (header != "") != want || strings.Contains(plan, "did not finish") != want {
+			t.Errorf("got the header %q and the plan %s, want warnings to be %t", header, plan, want)
+		}
+	}
+	s.interrupt(file, backup.RestoreOptions{}, 1)
+	testenv.Until(t, "the freeze has ended", func() bool { return !s.parts.Sources.Kernel.Restoring() })
+	wantWarnings(true)
+	begin("room:team.ada.a").wantError(t, 409, "import_in_progress")
+	s.do("POST", "/api/objects/team:ada/history/undo?request_id=r", "").wantError(t, 409, "import_in_progress")
+	begin("team:bob").wantStatus(t, 200)
+
+	s.restore("replace=true", file)
+	wantWarnings(false)
+	begin("room:team.ada.a").wantStatus(t, 200)
+
+	// A record from version 0.2.0 has no scope.
+	must(t, s.parts.Backups.Tasks.Update(t.Context(), func(map[string]json.RawMessage) (map[string]json.RawMessage, error) {
+		return map[string]json.RawMessage{"restore.old": []byte("{}")}, nil
+	}))
+	s.do("POST", "/api/objects/team:ada/rename?to=team:ida", "").wantError(t, 409, "import_in_progress")
 }
 
 // TestInterruptedRename stops a rename after each of its steps. The rooms must accept writes under exactly one name, and keep them.

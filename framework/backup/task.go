@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/reserved"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -120,9 +122,9 @@ func (t *Task) advice() string {
 
 func (t *Task) wayBack() string { return cmp.Or(t.WayBack, wayBack(t.Saved, t.Accounts)) }
 
-// affects reports whether the task may have changed a selection, which has the given objects.
+// affects reports whether the task may have changed a selection, which has the given objects. A task of unknown scope affects all.
 func (t *Task) affects(only instance.Selector, items []Item) bool {
-	return only == "" || slices.ContainsFunc(t.Scope.Selectors, scopeOf(only).has) ||
+	return only == "" || t.Scope.Selectors == nil || slices.ContainsFunc(t.Scope.Selectors, scopeOf(only).has) ||
 		slices.ContainsFunc(items, func(item Item) bool { return t.Scope.has(instance.Selector(item.ID)) })
 }
 
@@ -145,6 +147,25 @@ func (m *Manager) tasks() []Task {
 // Needs reports whether a backup is the source or the reversal of an unfinished restore. It does no I/O.
 func (m *Manager) Needs(backup string) bool {
 	return slices.ContainsFunc(m.tasks(), func(t Task) bool { return t.Source == backup || t.Saved == backup })
+}
+
+// CheckFinished returns an error with advice if a running or unfinished restore affects an object, or any object if the ID is empty.
+func (m *Manager) CheckFinished(ctx context.Context, object id.Object) error {
+	if len(m.tasks()) > 0 { // another station may just have finished it
+		ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+		defer cancel()
+		_ = m.Sources.Imports.Sync(ctx) // after a failure, the known records still count
+	}
+	for _, t := range m.tasks() {
+		switch {
+		case !t.affects(instance.Selector(object), []Item{{ID: object}}):
+		case m.Sources.Kernel.Restoring():
+			return errs.New(errs.Unavailable, model.Restoring, "A restore is running. Try again when it has finished.")
+		default:
+			return errs.New(errs.Conflict, "import_in_progress", "%s %s", t.problem(), t.advice())
+		}
+	}
+	return nil
 }
 
 // updateTasks atomically deletes the records for which ends, if not nil, returns true, and stores the given ones.

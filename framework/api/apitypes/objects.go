@@ -7,6 +7,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
+// RestoreUnfinishedHeader comes with the first page of an ObjectList while a restore is unfinished, because objects may be missing.
+const RestoreUnfinishedHeader = "X-Restore-Unfinished"
+
 // ObjectList is a page of objects, sorted by ID.
 type ObjectList struct {
 	OK

@@ -167,6 +167,9 @@ func (c *call) open(r request) (*http.Response, error) {
 		fmt.Fprintf(c.ErrOrStderr(), "Warning: %s has lost data, so rows may be missing. Run \"station health\" for the next steps.\n",
 			cli.Visible(resp.Header.Get(apitypes.StateLostHeader), ""))
 	}
+	if err == nil && resp.Header.Get(apitypes.RestoreUnfinishedHeader) != "" {
+		fmt.Fprintln(c.ErrOrStderr(), `Warning: A restore or a rename has not finished, so objects may be missing. Run "station health".`)
+	}
 	if err != nil || resp.StatusCode >= 200 && resp.StatusCode <= 299 {
 		return resp, err
 	}
