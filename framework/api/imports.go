@@ -65,7 +65,7 @@ func (x importHandler) decodeImport() (sent apitypes.ImportRequest, _ error) {
 }
 
 // readImport reads the request body, and validates its rows as storeValue does.
-func (x importHandler) readImport(object id.Object) (*dataedit.Import, error) {
+func (x importHandler) readImport(ctx context.Context, object id.Object) (*dataedit.Import, error) {
 	served, err := x.Sources.Find(object)
 	if err != nil {
 		return nil, err
@@ -77,9 +77,17 @@ func (x importHandler) readImport(object id.Object) (*dataedit.Import, error) {
 	if sent.Name == "" || len(sent.Name) > 64 {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `An import needs a "name" of 1 to 64 bytes.`)
 	}
+	declared, err := x.Sources.Access.Declared(ctx, served.Script) // this runs the script, which also declares `object.history`
+	if err != nil {
+		return nil, err
+	}
+	if declared.Err != nil { // its migrations are unknown
+		return nil, declared.Err
+	}
 	im := &dataedit.Import{
 		Kernel: x.Kernel, Object: object, Name: sent.Name, Operator: x.author().Operator, Overwrite: sent.Overwrite,
 		Plan: dataedit.ImportPlan(sent.Plan), Offset: sent.Offset, Rows: make([]dataedit.ImportRow, len(sent.Rows)),
+		Migrations: declared.Migrations, History: served.Script.History(),
 	}
 	convert, done := luahost.StateValues(served.Script.Limits)
 	defer done()
@@ -100,28 +108,19 @@ func (x importHandler) readImport(object id.Object) (*dataedit.Import, error) {
 
 // checkImport serves POST /api/objects/{id}/state/import/check.
 func (x importHandler) checkImport(ctx context.Context, object id.Object, _ args) (*apitypes.ImportChecked, error) {
-	im, err := x.readImport(object)
+	im, err := x.readImport(ctx, object)
 	if err != nil {
 		return nil, err
 	}
-	served, err := x.Sources.Find(object)
-	if err != nil {
-		return nil, err
-	}
-	declared, err := x.Sources.Access.Declared(ctx, served.Script) // this runs the script, which declares `object.history`
-	if err != nil {
-		return nil, err
-	}
-	policy, _ := x.Sources.Instances.Policy(object.Script()) // nil if the script does not load
+	policy, _ := x.Sources.Instances.Policy(object.Script()) // readImport has loaded the script
 	im.MustExist = policy != nil && policy.Create != ""
-	im.Plan.Saves = im.Plan.Saves || declared.Err != nil
-	err = im.Check(ctx, served.Script.History(), x.Deploy.UndoLimit())
+	err = im.Check(ctx, x.Deploy.UndoLimit())
 	return &apitypes.ImportChecked{Plan: apitypes.ImportPlan(im.Plan)}, err
 }
 
 // beginImport serves POST /api/objects/{id}/state/import.
 func (x importHandler) beginImport(ctx context.Context, object id.Object, p args) (*apitypes.ImportBegun, error) {
-	im, err := x.readImport(object)
+	im, err := x.readImport(ctx, object)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +164,7 @@ func (x importHandler) saveFirst(ctx context.Context, object id.Object, discard 
 
 // importRows serves POST /api/objects/{id}/state/import/rows.
 func (x importHandler) importRows(ctx context.Context, object id.Object, _ args) (*apitypes.ObjectConfirmation, error) {
-	im, err := x.readImport(object)
+	im, err := x.readImport(ctx, object)
 	if err != nil {
 		return nil, err
 	}

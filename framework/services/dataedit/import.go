@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
+	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/services/revert"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -31,6 +32,9 @@ type Import struct {
 	Overwrite bool
 	MustExist bool // only the script's create function may create the instance
 	Plan      ImportPlan
+
+	Migrations []string        // as the script declares them
+	History    *history.Policy // likewise
 
 	Offset int // the number of rows before this batch
 	Rows   []ImportRow
@@ -160,11 +164,11 @@ func (im *Import) eachChange(tx kernel.Tx, r *importRecord, change func(row *Imp
 
 // Check adds the batch to im.Plan, and changes nothing. undoLimit is the size in bytes up to which an undo can be relied on. Check returns
 // errs.Conflict if a value differs and may not be overwritten, and errs.TooLarge if the state would exceed its limit.
-func (im *Import) Check(ctx context.Context, policy *history.Policy, undoLimit int64) error {
-	return im.Kernel.View(ctx, im.Object, func(_ context.Context, tx kernel.Tx) error { return im.check(tx, policy, undoLimit) })
+func (im *Import) Check(ctx context.Context, undoLimit int64) error {
+	return im.Kernel.View(ctx, im.Object, func(_ context.Context, tx kernel.Tx) error { return im.check(tx, undoLimit) })
 }
 
-func (im *Import) check(tx kernel.Tx, policy *history.Policy, undoLimit int64) error {
+func (im *Import) check(tx kernel.Tx, undoLimit int64) error {
 	r, err := im.record(tx)
 	if err != nil {
 		return err
@@ -187,7 +191,7 @@ func (im *Import) check(tx kernel.Tx, policy *history.Policy, undoLimit int64) e
 		p.Growth += stateBytes(row.Key, row.Value, expiry) - stateBytes(row.Key, old, oldExpiry)
 		p.UndoSize += int64(history.UndoSize(row.Key, old, row.Value))
 		expires := expiry != nil || old != nil && oldExpiry != nil
-		p.Saves = p.Saves || p.UndoSize > undoLimit || policy.Excludes(row.Key) || expires
+		p.Saves = p.Saves || p.UndoSize > undoLimit || im.History.Excludes(row.Key) || expires
 		if p.Growth > 0 && size+p.Growth > limit {
 			return errs.New(errs.TooLarge, "state_limit",
 				"The state of %q would exceed its limit of %s. Delete data, or raise limits.state.", im.Object, textutil.Size(limit))
@@ -222,7 +226,7 @@ func (im *Import) Begin(ctx context.Context, prepare func() (Reversal, error)) (
 	if err != nil {
 		return r.Reversal, err
 	}
-	return r.Reversal, im.Kernel.Update(ctx, im.Object, r.RequestID, func(_ context.Context, tx kernel.Tx) error {
+	return r.Reversal, im.update(ctx, r.RequestID, func(tx kernel.Tx) error {
 		r.Total, r.Offset = p.New+p.Replaced+p.Unchanged, 0
 		if err := tx.AnnounceEdit("import begun", map[string]any{"rows": r.Total, "reverse": r.Command}); err != nil {
 			return err
@@ -231,6 +235,22 @@ func (im *Import) Begin(ctx context.Context, prepare func() (Reversal, error)) (
 			return tx.Set(im.key(), r.encode())
 		}
 		return tx.SetWithTTL(im.key(), r.encode(), importTTL)
+	})
+}
+
+// update is like Dispatcher.Update, which waits for migrations, but also refuses to continue after one has failed.
+func (im *Import) update(ctx context.Context, requestID string, fn func(kernel.Tx) error) error {
+	return im.Kernel.Update(ctx, im.Object, requestID, func(_ context.Context, tx kernel.Tx) error {
+		pending, err := migration.Pending(im.Migrations, tx.Get)
+		if err != nil {
+			return err
+		}
+		_, exists := tx.Instance()
+		if len(pending) > 0 && (exists || !im.Object.IsInstance()) {
+			return errs.New(errs.Unavailable, "migration_failed", "The migration %q has not finished, and would convert the imported "+
+				`rows again. Run "station status %s", and fix the migration before you import.`, pending[0].Name, im.Object)
+		}
+		return fn(tx)
 	})
 }
 
@@ -245,7 +265,7 @@ func (im *Import) Store(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return im.Kernel.Update(ctx, im.Object, begun.RequestID, func(_ context.Context, tx kernel.Tx) error {
+	return im.update(ctx, begun.RequestID, func(tx kernel.Tx) error {
 		r, err := im.record(tx)
 		if err != nil {
 			return err
