@@ -151,14 +151,15 @@ func (m *Manager) Needs(backup string) bool {
 
 // CheckFinished returns an error with advice if a running or unfinished restore affects an object, or any object if the ID is empty.
 func (m *Manager) CheckFinished(ctx context.Context, object id.Object) error {
-	if len(m.tasks()) > 0 { // another station may just have finished it
+	affects := func(t Task) bool { return t.affects(instance.Selector(object), []Item{{ID: object}}) }
+	if slices.ContainsFunc(m.tasks(), affects) { // another station may just have finished it
 		ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 		defer cancel()
 		_ = m.Sources.Imports.Sync(ctx) // after a failure, the known records still count
 	}
 	for _, t := range m.tasks() {
 		switch {
-		case !t.affects(instance.Selector(object), []Item{{ID: object}}):
+		case !affects(t):
 		case m.Sources.Kernel.Restoring():
 			return errs.New(errs.Unavailable, model.Restoring, "A restore is running. Try again when it has finished.")
 		default:
