@@ -6,10 +6,13 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/dbbasic/station/framework/backup/archives"
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -281,7 +284,22 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 		return p, err
 	}
 	p.Notes, err = r.checkKeptInstances(ctx, item, p.ID)
-	return p, err
+	if err != nil || r.exportOf(item.ID).Script == nil { // see inspect
+		return p, err
+	}
+	return p, r.awaitComplete(ctx, p.ID)
+}
+
+// awaitComplete fails if this station keeps copying a script's instances. On Raft, restoring the script makes this station their home.
+func (r *restore) awaitComplete(ctx context.Context, script id.Object) error {
+	isCopying := func(c membership.Replica) bool { return c.Station == r.Station && c.Incomplete }
+	for began := time.Now(); slices.ContainsFunc(r.Cluster.Placement(ctx, script).Replicas, isCopying); {
+		if time.Since(began) > peerTimeout || !timeutil.Sleep(ctx, retryPause) {
+			return errs.New(errs.Unavailable, "replica_behind", "Nothing was restored, because station %q is still copying %q. "+
+				"Run the restore on station %q, or try again when the copy has finished.", r.Station, script, r.Cluster.Home(script))
+		}
+	}
+	return nil
 }
 
 // checkScript refuses to create a selected instance that no script would serve. A script that is out of service may come back.

@@ -26,9 +26,9 @@ func (m *Member) Placement(ctx context.Context, object id.Object) Placement {
 		if s.ID == l.Home {
 			continue
 		}
-		c := Replica{Station: s.ID}
+		c := Replica{Station: s.ID, Condition: at[s.ID].Condition}
 		if own, responded := at[s.ID]; responded && known {
-			c.Known, c.Missing, c.Condition = true, own.Missing(newest), own.Condition
+			c.Known, c.Missing = true, own.Missing(newest)
 		}
 		home.Replicas = append(home.Replicas, c)
 	}

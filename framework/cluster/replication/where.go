@@ -21,7 +21,7 @@ func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Sta
 		position, known = at[object]
 		return position, known && err == nil
 	})
-	if o := c.objectState(object); o.known {
+	if o := c.objectState(object); o.known || !c.Ledger.isComplete(object.Script()) {
 		all[c.Station] = c.describe(object, o.at)
 	}
 	return all

@@ -221,6 +221,48 @@ func TestRemoveDuringFirstCopy(t *testing.T) {
 	s.run(fresh, "station files get shop photos - | cmp - photos")
 }
 
+// newBranches is like newShop, and adds a script with the tenant branch:north, and the backup before.tar.
+func newBranches(t *testing.T, stations int) shop {
+	s := newShop(t, stations)
+	first := s.Members[0]
+	s.SaveSource(t, first, "branch", `object.instances = { max = 5, create = "setup" } function setup() end`+ordersScript)
+	s.Move(t, "branch", first)
+	s.run(first, "station create branch:north && station backup create --to before.tar")
+	return s
+}
+
+// TestRestoreDuringFirstCopy restores a script on a station that lacks its instances.
+func TestRestoreDuringFirstCopy(t *testing.T) {
+	t.Parallel()
+	s := newBranches(t, 1)
+	old := s.Members[0]
+	s.run(old, "head -c 20000000 /dev/zero >photos && station files put branch:north photos")
+	s.Network.Rate.Store(64 << 10)
+	fresh := s.Add(t)
+	s.AwaitSeen(t)
+	s.await(fresh, "GET", "/objects/branch:north", "", "200 ")
+	const restore = "station restore branch --from before.tar --yes"
+	if out, err := s.try(fresh, restore); err == nil || !strings.Contains(out, `Run the restore on station "station1"`) {
+		t.Fatalf("got %v %s, want a refusal", err, out)
+	}
+	s.Network.Rate.Store(0)
+	s.run(old, restore+" && station files get branch:north photos - | cmp - photos")
+}
+
+// TestRestoreOnLaggingStation restores a script on a station that has not received its newest instance yet.
+func TestRestoreOnLaggingStation(t *testing.T) {
+	t.Parallel()
+	s := newBranches(t, 2)
+	home, other := s.Members[0], s.Members[1]
+	s.run(home, "head -c 1500000 /dev/zero >photos && station files put branch:north photos && station backup create --to photos.tar")
+	s.await(other, "GET", "/api/objects/branch:north@station2/files", "", "photos")
+	s.Network.Rate.Store(256 << 10)
+	s.run(home, "station restore branch:north --as branch:south --from photos.tar --yes")
+	s.run(other, "station restore branch --from before.tar --yes")
+	s.await(other, "GET", "/api/objects/branch:south/files", "", "photos")
+	s.await(other, "GET", "/api/cluster/conflicts", "", `"count":0`)
+}
+
 // TestRemovedStationRefusesCalls restarts a home that was removed while it was down.
 func TestRemovedStationRefusesCalls(t *testing.T) {
 	t.Parallel()
