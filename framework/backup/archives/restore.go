@@ -150,7 +150,8 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 		m.code.Instances.ResetMounted(resetting, e.object) // only disconnects listeners, and logs a failure
 		cancel()
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sources.RetryTime)
+	unlimited := context.WithoutCancel(ctx)
+	ctx, cancel := context.WithTimeout(unlimited, sources.RetryTime)
 	defer cancel()
 	if e.header.Object != e.object {
 		if err := m.code.Instances.Renamed(ctx, e.object, e.restore.Life, earlier); err != nil {
@@ -158,7 +159,7 @@ func (m *Manager) importInstance(ctx context.Context, e *validator, r io.Reader)
 		}
 	}
 	if e.restore.Moves != "" {
-		return done, m.code.Instances.Fence(ctx, e.object) // waits for a replica
+		return done, m.code.Instances.Fence(unlimited, e.object) // waits until a replica has copied all of the data
 	}
 	m.code.Kernel.Thaw(e.object)
 	if err := m.code.Instances.Imported(ctx, e.object); err != nil || missing != nil {

@@ -27,7 +27,7 @@ func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Sta
 	return all
 }
 
-// replicaTimeout limits how long AwaitReplica waits.
+// replicaTimeout limits how long AwaitReplica waits while no station is copying the object.
 const replicaTimeout = 5 * time.Second
 
 // AwaitReplica waits until another station has stored the durable commits of an object that is open on this station. It returns at once
@@ -40,9 +40,7 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 	if !own.open {
 		return model.MovingError(object)
 	}
-	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
-	defer cancel()
-	for ctx.Err() == nil {
+	for since := time.Now(); ctx.Err() == nil && time.Since(since) < replicaTimeout; {
 		timeutil.Sleep(ctx, batchInterval)                             // commits wait about this long in the queues
 		if l, _ := c.Registry.Ownership(object); l.Epoch > own.epoch { // the peers no longer accept this station's commits
 			return model.MovingError(object)
@@ -50,6 +48,9 @@ func (c *Replicator) AwaitReplica(ctx context.Context, object id.Object) error {
 		for station, at := range c.Positions(ctx, object) {
 			if station != c.Station && at.Timeline == own.at.Timeline && at.Position >= own.at.Position {
 				return nil
+			}
+			if at.Copying {
+				since = time.Now()
 			}
 		}
 	}

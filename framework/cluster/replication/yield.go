@@ -35,6 +35,7 @@ type Head struct {
 	replica.Condition
 	Instances bool   `json:"instances,omitzero"` // the station has instances of this script
 	Synced    uint64 `json:"synced,omitzero"`    // see object.synced
+	Copying   bool   `json:"copying,omitzero"`   // a catch-up is running, and has not failed repeatedly
 }
 
 // Missing returns the minimum number of commits that a replica lacks, given the home's head. A script's replica lacks at least one until
@@ -48,7 +49,11 @@ func (h Head) Missing(home Head) uint64 {
 }
 
 func (c *Replicator) describe(object id.Object, at lineage.CommitID) Head {
-	return Head{at, c.condition(object.Script()), lister{c}.count(object) > 0, c.objectState(object).synced}
+	c.mu.Lock()
+	w := c.pulls.wanted[object]
+	copying := w != nil && w.running && w.failures < maxCountedAttempts
+	c.mu.Unlock()
+	return Head{at, c.condition(object.Script()), lister{c}.count(object) > 0, c.objectState(object).synced, copying}
 }
 
 // furthest is like lineage.Furthest, but prefers a station whose replica has no fault.

@@ -57,7 +57,7 @@ type Dependencies struct {
 	// Shared means that the stations share their storage, and that each instance has its own home. Otherwise, an instance runs at its
 	// script's home.
 	Shared bool
-	// AwaitReplica waits, for a limited time, until another station has stored an object's commits. It is required if the peers have
+	// AwaitReplica waits, unless that stalls, until another station has stored an object's commits. It is required if the peers have
 	// their own storage, and nil otherwise.
 	AwaitReplica func(ctx context.Context, object id.Object) error `wiring:"optional"`
 }

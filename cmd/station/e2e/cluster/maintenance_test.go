@@ -263,6 +263,17 @@ func TestRestoreOnLaggingStation(t *testing.T) {
 	s.await(other, "GET", "/api/cluster/conflicts", "", `"count":0`)
 }
 
+// TestRenameOverSlowLink renames a tenant whose copy takes longer than a station waits for a single commit.
+func TestRenameOverSlowLink(t *testing.T) {
+	t.Parallel()
+	s := newBranches(t, 2)
+	home, other := s.Members[0], s.Members[1]
+	s.run(home, "head -c 1800000 /dev/zero >photos && station files put branch:north photos")
+	s.await(other, "GET", "/api/objects/branch:north@station2/files", "", "photos")
+	s.Network.Rate.Store(256 << 10)
+	s.run(home, "station rename branch:north branch:south --yes && station files get branch:south photos - | cmp - photos")
+}
+
 // TestRemovedStationRefusesCalls restarts a home that was removed while it was down.
 func TestRemovedStationRefusesCalls(t *testing.T) {
 	t.Parallel()
