@@ -19,6 +19,7 @@ type catalog struct {
 	table interface {
 		reserved.Updater
 		Record(key string) json.RawMessage
+		Records() map[string]json.RawMessage
 	}
 	registry *registry.Registry // nil on a standalone station
 }

@@ -184,6 +184,31 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	}
 }
 
+// adoptRemoved registers the scripts that were removed before the cluster was created. Otherwise, their data would have no replicas.
+func (o *Manager) adoptRemoved(ctx context.Context) {
+	adopt := func(object id.Object) error {
+		defer o.lock(usualLocation(object))()
+		if _, known := o.Registry.Source(object); known || o.Shared {
+			return nil
+		}
+		info, err := o.Kernel.Info(ctx, object)
+		if err != nil || info.Hash == "" { // it was deleted
+			return err
+		}
+		return o.register(ctx, object)
+	}
+	for pause := retryPause; ; pause = min(2*pause, RetryTime) {
+		var err error
+		for name := range o.catalog.table.Records() {
+			err = cmp.Or(err, adopt(id.Object(name)))
+		}
+		if err == nil || !timeutil.Sleep(ctx, pause) {
+			return
+		}
+		o.Log.Warn("cannot register a removed script with the cluster yet; retrying", "error", err)
+	}
+}
+
 // register registers a local object with the cluster, which makes this station the object's home.
 func (o *Manager) register(ctx context.Context, object id.Object) error {
 	if o.Registry == nil {

@@ -86,6 +86,7 @@ func (o *Manager) Start(ctx context.Context) (stop func()) {
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })
 		all.Go(func() { o.adoptAll(ctx) })
+		all.Go(func() { o.adoptRemoved(ctx) })
 	}
 	return func() {
 		cancel()

@@ -274,6 +274,31 @@ func TestRenameOverSlowLink(t *testing.T) {
 	s.run(home, "station rename branch:north branch:south --yes && station files get branch:south photos - | cmp - photos")
 }
 
+// TestRemoveKeepsDataWithoutScript replaces a station on which one script was pruned, and another was lost, before it created the cluster.
+func TestRemoveKeepsDataWithoutScript(t *testing.T) {
+	t.Parallel()
+	standalone := func(*stationtest.Member) []string { return nil }
+	s := shop{&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Flags: standalone}, t.TempDir()}
+	s.Env = []string{"STATION_WATCH=false"}
+	old := s.Add(t)
+	s.run(old, `mkdir scripts && echo 'function GET() return state.all() end' | tee scripts/lost.lua >scripts/pruned.lua &&
+		station deploy --yes && station state set lost n 1 && station state set pruned n 2 &&
+		mv scripts/pruned.lua . && station deploy --yes --prune`)
+	s.Flags = nil
+	s.whileStopped(old, "versions/lost", os.RemoveAll)
+	fresh := s.Add(t)
+	s.await(fresh, "GET", "/health/summary", "", "Data of lost")
+	awaitReady(t, &stationtest.Station{Process: fresh.Process, T: t})
+	if out, err := s.try(fresh, "station cluster remove station1"); err == nil || !strings.Contains(out, "Save or restore the script") {
+		t.Fatalf("got %v %s, want a refusal", err, out)
+	}
+	s.run(fresh, "station save lost scripts/lost.lua && station cluster remove station1")
+	old.Kill()
+	s.run(fresh, "station save pruned pruned.lua")
+	s.await(fresh, "GET", "/objects/lost", "", `"n":1`)
+	s.await(fresh, "GET", "/objects/pruned", "", `"n":2`)
+}
+
 // TestRemovedStationRefusesCalls restarts a home that was removed while it was down.
 func TestRemovedStationRefusesCalls(t *testing.T) {
 	t.Parallel()
