@@ -110,7 +110,7 @@ func (r *restore) readBackup(ctx context.Context, from io.Reader) error {
 	}
 	if r.stage.err != nil {
 		return errs.Wrap(errs.Unavailable, "backup.Restore", r.stage.err,
-			"Nothing was restored, because the station cannot store a temporary copy of the backup. %s %s",
+			"Nothing was changed, because the station cannot store a temporary copy of the data. %s %s",
 			errs.From(r.stage.err).Text(), roomAdvice)
 	}
 	return err

@@ -14,7 +14,7 @@ const (
 	restoreSlack = 2 * chunkSize // for the journal, and for a staged file that has been imported only in part
 )
 
-const roomAdvice = "To make room, move older backups to another disk, or restore one object at a time."
+const roomAdvice = "To make room, add disk space, move older backups to another disk, or restore one object at a time."
 
 // room returns an estimate of the disk space that the export occupies once it is imported. The tar headers of an instance are about as
 // large as its tables. A higher estimate would refuse a backup of many instances on the very disk that held them.
@@ -61,7 +61,7 @@ func (m *Manager) needRoom(ctx context.Context, size int64) error {
 		return err
 	}
 	return errs.New(errs.Unavailable, "no_room",
-		"Nothing was restored, because the disk is too full. Free at least %d MiB more. %s", (size-int64(disk.Free))>>20+1, roomAdvice)
+		"Nothing was changed, because the disk is too full. Free at least %d MiB more. %s", (size-int64(disk.Free))>>20+1, roomAdvice)
 }
 
 // awaitRoom waits briefly if the disk is almost full, so that storage, which deletes files in the background, keeps up with an import.

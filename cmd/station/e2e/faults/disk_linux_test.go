@@ -39,7 +39,7 @@ func TestFullDisk(t *testing.T) {
 			continue
 		}
 		if a.Status != http.StatusServiceUnavailable || !strings.Contains(a.Body, "The disk is full") ||
-			!strings.Contains(a.Body, "Nothing was stored") {
+			!strings.Contains(a.Body, "Nothing was stored. Delete files or objects") {
 			t.Fatalf("after %d calls: got %d %s, want a 503 that reports a full disk", count, a.Status, a.Body)
 		}
 		break
