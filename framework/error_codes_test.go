@@ -207,7 +207,7 @@ var publicCodes = map[string]map[string]string{
 		"conflict_not_applicable": "The conflict includes a job, a message, a migration or a deployment. Discard it.",
 		"station_has_conflicts":   "The station holds conflicts. Resolve them, or use `force`.",
 		"station_has_data":        "Removing the station would lose data of the named objects. Run `station health`, or use `force`.",
-		"station_has_loss":        "The station is the only one that reports a loss. Resolve or accept the loss, or use `force`.",
+		"station_has_loss":        "Only this station reports a loss, or has the data of a lost script. Resolve that, or use `force`.",
 		"replica_unverified":      "The station was not removed, because another one cannot read its data. Run `station health`.",
 		"drain_canceled":          "The station was not removed, because its drain was undone in the meantime.",
 		"no_majority":             "The cluster needs the station's vote while another voter is down. Start or remove that voter first.",

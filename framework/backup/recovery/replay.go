@@ -60,7 +60,7 @@ func (p *Plan) Run(ctx context.Context, store Store, data string, progress Progr
 	report := progress("Reading the backup of "+format(p.Backup.Time), p.Backup.Size)
 	manifest, err := r.importImage(ctx, io.TeeReader(image, &counter{report: report}))
 	if err != nil {
-		return Result{}, p.source.withChoices(err)
+		return Result{}, p.source.withChoices(fmt.Errorf("%w\nif you can fix that, run the command again", err))
 	}
 	result := Result{At: manifest.Time}
 	if result.At.Before(p.Backup.Time) { // restic may have started in the next second

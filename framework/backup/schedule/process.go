@@ -126,6 +126,8 @@ func (p *process) failure(problem string) error {
 	}
 	if strings.Contains(string(p.stderr.text), "already locked") {
 		problem += `. If that process has ended, run "restic unlock --remove-all", or wait 30 minutes`
+	} else if p.stderr.impatient && p.cause() != nil { // after retries, or at the time limit
+		problem += ". Check that the destination is reachable, and try again"
 	}
 	return errs.New(errs.Unavailable, CodeFailed, "restic %s %s", p.Args[1], problem)
 }

@@ -289,6 +289,7 @@ func TestRemoveKeepsDataWithoutScript(t *testing.T) {
 	fresh := s.Add(t)
 	s.await(fresh, "GET", "/health/summary", "", "Data of lost")
 	awaitReady(t, &stationtest.Station{Process: fresh.Process, T: t})
+	s.run(old, "station accept-loss lost --yes 2>&1 | grep 'First save the script'") // that would allow the removal
 	if out, err := s.try(fresh, "station cluster remove station1"); err == nil || !strings.Contains(out, "Save or restore the script") {
 		t.Fatalf("got %v %s, want a refusal", err, out)
 	}
