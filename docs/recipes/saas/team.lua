@@ -3,6 +3,7 @@ object.instances = { max = 5000, create = "setup", index = "summary", domain = "
 object.host = "*.teams.example.com"
 object.access = { GET = "public", POST = "public" } -- object.before checks the login
 object.mounts = { ["/lists"] = "checklist" }
+object.migrations = { "add_id" }
 object.redact = { "hash" } -- of an imported password
 
 local login = require "station.login"
@@ -45,6 +46,14 @@ function setup(request)
   local token = crypto.random_token()
   state.set("ticket", { name = request.name, hash = assert(ticket_hash(token, request.name)) }, { ttl = 60 })
   return { token = token }
+end
+
+-- Teams that were created with the recipe of version 0.2.0 have no ID.
+function add_id()
+  local summary = state.get("summary")
+  if not summary or summary.id then return end
+  summary.id = crypto.uuid()
+  state.set("summary", summary)
 end
 
 -- Logs the owner in, because the sign-up site cannot set a cookie for this host.
@@ -234,6 +243,14 @@ function test_a_ticket_ends_when_the_account_changes(_, call)
   assert(not enters(token))
   login.remove(ada.name)
   assert(not enters(token))
+end
+
+function test_an_older_team_gets_one_id()
+  state.set("summary", { notes = 0 })
+  add_id()
+  local id = state.get("summary").id
+  add_id()
+  assert(id and state.get("summary").id == id)
 end
 
 function test_pro_lifts_the_note_limit()
