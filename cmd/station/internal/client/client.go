@@ -292,6 +292,7 @@ func (c *call) decodeError(resp *http.Response, raw []byte) error {
 	if !fromObject(resp) && isDenial(f.body.Code) {
 		return c.denied(f)
 	}
+	f.body.Message = c.withTarget(f.body.Message)
 	e := cli.Exit(exitCode(resp), f)
 	e.Detail = f.body.Traceback
 	return e

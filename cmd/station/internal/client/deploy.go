@@ -63,6 +63,7 @@ func deployFlags() *pflag.FlagSet {
 func (c *call) runner() *release.Runner {
 	return &release.Runner{
 		Station: releaseAPI{c}, Address: c.at, Flags: c.targetFlags(), Out: c.OutOrStdout(), Err: c.ErrOrStderr(), Confirm: c.confirm,
+		WithFlags: c.withTarget,
 	}
 }
 

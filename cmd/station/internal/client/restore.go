@@ -119,7 +119,7 @@ func restoreBackup(c *call) error {
 	} else if err != nil {
 		return err
 	}
-	printRestored(c.OutOrStdout(), result)
+	c.printRestored(c.OutOrStdout(), result)
 	c.printRestoreNotes(result)
 	if result.Reverse != "" {
 		c.runner().PrintReverse(result.Reverse)
@@ -264,7 +264,7 @@ func (c *call) printPreview(plan *apitypes.RestoreResult) {
 	}
 }
 
-func printRestored(w io.Writer, result *apitypes.RestoreResult) {
+func (c *call) printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	var removed, renumbered, paused []string
 	var restored, replaced, deleted int
 	for _, o := range result.Objects {
@@ -306,7 +306,7 @@ func printRestored(w io.Writer, result *apitypes.RestoreResult) {
 	}
 	note := func(format string, names []string) {
 		if len(names) > 0 {
-			fmt.Fprintf(w, format+"\n", someOf(names))
+			fmt.Fprintln(w, c.withTarget(fmt.Sprintf(format, someOf(names))))
 		}
 	}
 	note("Restored modules: %s.", written)

@@ -227,9 +227,9 @@ func (s *Runner) printTests(p *plan) {
 func (s *Runner) PrintNotes(notes []apitypes.DeployNote) {
 	for _, n := range notes {
 		if n.Warning {
-			s.report(cli.Yellow, "WARNING", n.Message, "")
+			s.report(cli.Yellow, "WARNING", s.WithFlags(n.Message), "")
 		} else {
-			s.printf("%s", n.Message)
+			s.printf("%s", s.WithFlags(n.Message))
 		}
 	}
 }

@@ -34,6 +34,8 @@ type Runner struct {
 
 	// Confirm asks the user a question. It returns cli.ErrDeclined if the answer is no, or another error if it cannot prompt the user.
 	Confirm func(question string) error
+	// WithFlags adds Flags to the commands that a message suggests.
+	WithFlags func(message string) string
 }
 
 // printf prints a line, escaping any control characters in it.
