@@ -12,6 +12,8 @@ import (
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
 )
@@ -164,4 +166,15 @@ func TestIsCritical(t *testing.T) {
 			t.Error("the critical problem is not reported")
 		}
 	})
+}
+
+// TestFrozenWriteIsNoFailure checks that renaming or restoring a busy object does not raise an alert about its script.
+func TestFrozenWriteIsNoFailure(t *testing.T) {
+	b := newFixture(t, "shop.lua", `function POST() state.incr("orders") end`)
+	b.must(b.Kernel.Freeze(t.Context(), []id.Object{"shop"}))
+	_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "shop", Method: "POST", Caller: operator})
+	wantError(t, "a write", err, errs.Unavailable, model.Restoring)
+	if s := b.Views.Summary(t.Context(), ""); s.Grade != health.OK {
+		t.Errorf("health reports %+v", s.Reasons)
+	}
 }
