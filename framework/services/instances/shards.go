@@ -105,13 +105,14 @@ type upgradeRequest struct {
 // outageWait is how long each page of an upgrade waits for stations that are down or behind. It normally covers a takeover.
 const outageWait = 30 * time.Second
 
-// upgradeAtHome upgrades an instance. It retries until the deadline if the home is unavailable, which is not a failure of the migration.
-// It also waits for a restore, which replaces the script before the instances.
+// upgradeAtHome upgrades an instance. It retries until the deadline if the instance is busy or its home is unavailable, which is not a
+// failure of the migration. It also waits for a restore, which replaces the script before the instances.
 func (m *Manager) upgradeAtHome(ctx context.Context, name id.Object, r upgradeRequest, deadline time.Time) error {
 	for {
 		err := m.at.upgrade(ctx, name, r)
 		outage := errs.Is(err, errs.Unknown) || errs.Is(err, errs.Unavailable) && errs.From(err).Code != model.OutOfService
-		waits := outage && (errs.From(err).Code == model.Restoring || m.Shared && time.Now().Before(deadline))
+		temporary := outage && m.Shared || kernel.IsQueueTimeout(err)
+		waits := outage && errs.From(err).Code == model.Restoring || temporary && time.Now().Before(deadline)
 		if !waits || !timeutil.Sleep(ctx, time.Second) {
 			return err
 		}
