@@ -3,6 +3,7 @@ package schedule
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,5 +67,18 @@ func TestRangesNeedTheirPieces(t *testing.T) {
 		map[string]logship.Extent{"new": between(55, 80), "cut": between(0, 30), "old": between(0, 15)})
 	if want := []Range{{at(10), at(15), "old"}, {at(60), at(80), "new"}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// TestAdviceAfterMoveToCluster checks that health does not suggest "station recover" for a cluster's backup, which that command refuses.
+func TestAdviceAfterMoveToCluster(t *testing.T) {
+	var standalone, cluster Backup
+	standalone.Number, standalone.Time, standalone.Log.Stream = 1, time.Unix(1, 0), "old"
+	cluster.Number, cluster.Time = 2, time.Unix(2, 0)
+	for want, found := range map[string][]Backup{"station recover": {standalone}, "station restore": {standalone, cluster}} {
+		p := progress{found: found, recoverable: []Range{{Stream: "old"}}, backup: attempts{err: errForeign}}
+		if advice := new(Scheduler).backupReason(&p).Advice; !strings.Contains(advice, want) {
+			t.Errorf("got the advice %q, want %q", advice, want)
+		}
 	}
 }
