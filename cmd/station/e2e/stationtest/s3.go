@@ -344,9 +344,3 @@ func ServeRecoveredCommand(t *testing.T, dir string, flags ...string) *exec.Cmd 
 	cmd.Dir = dir
 	return cmd
 }
-
-// LaunchRecovered runs the station that "station recover" wrote to dir until the test ends.
-func LaunchRecovered(t *testing.T, dir string, flags ...string) *Station {
-	t.Helper()
-	return Launch(t, ServeRecoveredCommand(t, dir, flags...))
-}

@@ -65,7 +65,11 @@ func (s *Runner) pollMigrations(ctx context.Context, c *apitypes.DeployChange, r
 			return list.Migrations, nil
 		case time.Since(*reported) >= reportInterval:
 			*reported = time.Now()
-			s.printf("Running the migration %s of %s: %s so far.", list.Migrations[i].Name, c.ObjectID, batches(list.Migrations[i].Batches))
+			progress := batches(list.Migrations[i].Batches) + " so far"
+			if list.Migrations[i].Batches == 0 { // the batches of instances are not counted
+				progress = fmt.Sprintf(`"station status %s%s" shows the progress`, c.ObjectID, s.Flags)
+			}
+			s.printf("Running the migration %s of %s: %s.", list.Migrations[i].Name, c.ObjectID, progress)
 		}
 		select {
 		case <-ctx.Done():
