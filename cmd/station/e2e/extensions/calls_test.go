@@ -30,7 +30,7 @@ func TestDevelopmentCommands(t *testing.T) {
 	p.binary = standard(t)
 	p.fails("config validate").has(`no bundled extension plugin "probe"`)
 
-	p.configure(`extention "probe" {}`)
+	p.configure(`extensions "probe" {}`)
 	p.fails("check").has(`Did you mean "extension"`)
 	p.fails("test").has(`Did you mean "extension"`)
 }
