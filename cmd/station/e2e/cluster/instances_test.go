@@ -190,3 +190,49 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 	c.run("station rm salon:ada --yes 2>&1 | grep 'conflicts still hold some of the data: room:salon.ada.private'")
 	c.run("station cluster conflicts discard salon:ada --yes | grep 'Discarded 1 conflict'")
 }
+
+// TestReturnAfterRestarts brings back a home with unreplicated rooms, when no running station remembers that the cluster has gone on
+// without them. By then, one tenant's name has a new owner, and another tenant is deleted.
+func TestReturnAfterRestarts(t *testing.T) {
+	t.Parallel()
+	t.Run("the rooms fail over", func(t *testing.T) { returnAfterRestarts(t, 0) })
+	t.Run("the tenants fail over", func(t *testing.T) { returnAfterRestarts(t, 1) })
+}
+
+// returnAfterRestarts moves the rooms to the second member or the first, and the tenants to the other. Only the first starts again.
+func returnAfterRestarts(t *testing.T, tenantsAt int) {
+	t.Parallel()
+	c := newSaaS(t)
+	old, names := c.Members[2], []string{"reused", "deleted", "kept"}
+	c.Move(t, "salon", old)
+	for _, name := range names {
+		c.want("POST", "/objects/site", `{"name":"`+name+`"}`, "201 ")
+		c.AwaitEqual(t, "salon:"+name)
+	}
+	c.Members[0].Kill()
+	c.Members[1].Kill()
+	for _, name := range names {
+		if r := c.Request("POST", old, "/objects/room:salon."+name+".private", ""); r.Status != http.StatusOK {
+			t.Fatalf("%s: %v", name, r)
+		}
+	}
+	old.Kill()
+	c.Start(t, c.Members[0])
+	c.Start(t, c.Members[1])
+	c.Move(t, "salon", c.Members[tenantsAt])
+	c.Move(t, "room", c.Members[1-tenantsAt])
+	c.want("DELETE", "/api/objects/salon:reused?release=true", "", "200 ")
+	c.want("POST", "/objects/site", `{"name":"reused"}`, "201 ")
+	c.want("DELETE", "/api/objects/salon:deleted", "", "200 ")
+
+	c.Members[0].Kill()
+	c.Members[1].Kill()
+	c.Start(t, old)
+	c.Start(t, c.Members[0])
+	c.want("GET", "/objects/room:salon.reused.private", "", `"count":0`)
+	c.await("/api/cluster/conflicts", `"object_id":"room:salon.reused.private"`)
+	c.await("/api/cluster/conflicts", `"object_id":"room:salon.deleted.private"`)
+	if tenantsAt == 0 { // a home that merely restarts does not wait for its peers, so it may leave this room as a conflict too
+		c.want("GET", "/objects/room:salon.kept.private", "", `"count":1`)
+	}
+}
