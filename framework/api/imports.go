@@ -112,6 +112,9 @@ func (x importHandler) checkImport(ctx context.Context, object id.Object, _ args
 	if err != nil {
 		return nil, err
 	}
+	if err := x.Backups.CheckFinished(ctx, object); err != nil {
+		return nil, err
+	}
 	policy, _ := x.Sources.Instances.Policy(object.Script()) // readImport has loaded the script
 	im.MustExist = policy != nil && policy.Create != ""
 	err = im.Check(ctx, x.Deploy.UndoLimit())

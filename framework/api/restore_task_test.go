@@ -105,6 +105,7 @@ func TestOperationsDuringUnfinishedRestore(t *testing.T) {
 	testenv.Until(t, "the freeze has ended", func() bool { return !s.parts.Sources.Kernel.Restoring() })
 	wantWarnings(true)
 	begin("room:team.ada.a").wantError(t, 409, "import_in_progress")
+	s.do("POST", "/api/objects/room:team.ada.a/state/import/check", `{"name":"n"}`).wantError(t, 409, "import_in_progress")
 	s.do("POST", "/api/objects/team:ada/history/undo?request_id=r", "").wantError(t, 409, "import_in_progress")
 	begin("team:bob").wantStatus(t, 200)
 

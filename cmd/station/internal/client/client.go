@@ -164,11 +164,12 @@ func (c *call) do(r request, result any) error {
 func (c *call) open(r request) (*http.Response, error) {
 	resp, err := c.send(r)
 	if err == nil && resp.Header.Get(apitypes.StateLostHeader) != "" {
-		fmt.Fprintf(c.ErrOrStderr(), "Warning: %s has lost data, so rows may be missing. Run \"station health\" for the next steps.\n",
-			cli.Visible(resp.Header.Get(apitypes.StateLostHeader), ""))
+		fmt.Fprintf(c.ErrOrStderr(), "Warning: %s has lost data, so rows may be missing. %s\n",
+			cli.Visible(resp.Header.Get(apitypes.StateLostHeader), ""), c.withTarget(`Run "station health" for the next steps.`))
 	}
 	if err == nil && resp.Header.Get(apitypes.RestoreUnfinishedHeader) != "" {
-		fmt.Fprintln(c.ErrOrStderr(), `Warning: A restore or a rename has not finished, so objects may be missing. Run "station health".`)
+		const warning = `Warning: A restore or a rename has not finished, so objects may be missing. Run "station health".`
+		fmt.Fprintln(c.ErrOrStderr(), c.withTarget(warning))
 	}
 	if err != nil || resp.StatusCode >= 200 && resp.StatusCode <= 299 {
 		return resp, err
