@@ -8,6 +8,8 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
+	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
@@ -125,4 +127,31 @@ func TestFreezeWaitsForStorage(t *testing.T) {
 		g.verdict <- nil
 		succeed(t, frozen, call)
 	})
+}
+
+// withInstances is a program whose instances are created by their first write.
+type withInstances struct {
+	kernel.Program
+	policy instance.Policy
+}
+
+func (p *withInstances) Instances() (*instance.Policy, error) { return &p.policy, nil }
+
+func TestFencedInstanceRefusesChanges(t *testing.T) {
+	s := newStation(t, generousLimits(), nil)
+	s.Serve("c", kernel.Source{Version: 1, Program: &withInstances{Program: compile(t, counter)}})
+	s.mustCount(t, "c:a", "GET")
+	err := s.Maintain(t.Context(), "c:a", func(_ context.Context, tx kernel.Tx) error {
+		tx.SetReserved(keyspace.Fenced, []byte("true"))
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.call("c:a", "DELETE")
+	wantRestoring(t, "a call", err)
+	wantRestoring(t, "SetState", s.SetState(t.Context(), stateChange("c:a", "other")))
+	if got := s.mustCount(t, "c:a", "PUT"); got != 1 {
+		t.Errorf("a read got %d, want 1", got)
+	}
 }

@@ -396,3 +396,26 @@ func TestPositionsOfOlderData(t *testing.T) {
 		t.Errorf("Info after a call = %+v, %v; want position 0/2", info, err)
 	}
 }
+
+// fakeMigrator records whether it may run migrations.
+type fakeMigrator struct {
+	kernel.Migrator
+	active bool
+}
+
+func (m *fakeMigrator) Wake(_ id.Object, p kernel.Program) { m.active = p != nil }
+
+func TestYieldStopsMigrations(t *testing.T) {
+	migrator := &fakeMigrator{}
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Migrator: migrator})
+	s.put(t, "c", counter)
+	if !migrator.active {
+		t.Fatal("the migrator is inactive before Yield")
+	}
+	if err := s.Yield(t.Context(), "c"); err != nil {
+		t.Fatal(err)
+	}
+	if migrator.active {
+		t.Error("the migrator is still active after Yield")
+	}
+}

@@ -407,3 +407,16 @@ func TestUpdateLarge(t *testing.T) {
 		t.Errorf("the write during the update did not follow it: %v", got.err)
 	}
 }
+
+func TestEmptyUpdateCommitsNothing(t *testing.T) {
+	s := newStation(t, generousLimits(), func(m *storagetest.Memory) {
+		m.OnCommit = func(_ context.Context, commits []storage.Commit) error {
+			t.Errorf("got %d commits, want none", len(commits))
+			return nil
+		}
+	})
+	s.put(t, "c", counter)
+	if err := s.Update(t.Context(), "c", "", func(context.Context, kernel.Tx) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+}

@@ -1,11 +1,14 @@
 package kernel_test
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
@@ -51,6 +54,42 @@ func TestRepeatedDeletionKeepsTheNextIncarnation(t *testing.T) {
 		s.put(t, "a", counter)
 		if n := s.mustCount(t, "a", "GET"); n != want+1 {
 			t.Errorf("got the count %d, want %d", n, want+1)
+		}
+	}
+}
+
+// pausedShards records whether the last task would have waited for a handover.
+type pausedShards struct{ waited atomic.Bool }
+
+func (p *pausedShards) Exit(id.Object) {}
+
+func (p *pausedShards) Enter(_ id.Object, waits bool) bool {
+	p.waited.Store(waits)
+	return true
+}
+
+func TestNestedCallAwaitsHandoverOnlyAcrossShards(t *testing.T) {
+	shards := &pausedShards{}
+	options := kernel.Options{Station: "s1", Limits: generousLimits(), Shards: shards}
+	s := newStationWith(t, storagetest.NewMemory(), options)
+	s.put(t, "a", counter)
+	neighbor := id.Object("n")
+	for i := 0; storage.ShardOf(neighbor) != storage.ShardOf("a"); i++ {
+		neighbor = id.Object(fmt.Sprint("n", i))
+	}
+	for _, c := range []struct {
+		chain []id.Object
+		waits bool
+	}{
+		{nil, false}, // the API holds back its own calls
+		{[]id.Object{"b"}, true},
+		{[]id.Object{neighbor, "b"}, false}, // the handover is waiting for the neighbor
+	} {
+		if _, err := s.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Chain: c.chain}); err != nil {
+			t.Fatal(err)
+		}
+		if got := shards.waited.Load(); got != c.waits {
+			t.Errorf("a call through %v waits: %v, want %v", c.chain, got, c.waits)
 		}
 	}
 }

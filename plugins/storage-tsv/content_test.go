@@ -345,3 +345,20 @@ func TestFailedIndexWrite(t *testing.T) {
 	}
 	wantFiles(t, s, map[string]string{"f": "two", "g": "g"})
 }
+
+// TestReplayedWipeKeepsNewFiles replays a new incarnation whose upload has already been renamed into place.
+func TestReplayedWipeKeepsNewFiles(t *testing.T) {
+	var fatalErr error
+	m := newMemFS()
+	s := memStore(t, m, &fatalErr)
+	put(t, s, 1, map[string]string{"f": "old"})
+	noError(t, s.round(true))
+	files := map[string]string{"f": "new"}
+	c := fileCommit(t, s, 2, files)
+	c.Incarnation = 2
+	mustCommit(t, s, c)
+	noError(t, s.round(false))
+	s = memStore(t, m.after(killed, nil), &fatalErr)
+	noError(t, s.round(true))
+	wantFiles(t, s, files)
+}

@@ -369,3 +369,28 @@ func TestInvalidUTF8InMessages(t *testing.T) {
 		t.Errorf("%+v, %v", p, err)
 	}
 }
+
+func TestFailedVersionWriteIsRetried(t *testing.T) {
+	var fatalErr error
+	m := newMemFS()
+	s := memStore(t, m, &fatalErr)
+	c := numberedCommit("a", 1)
+	c.Version = version(1, "return 1")
+	mustCommit(t, s, c)
+	m.fail = func(op, name string) error {
+		if op == "write" && name == "versions/a/metadata.tsv" {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	if err := s.round(true); !errors.Is(err, syscall.ENOSPC) {
+		t.Errorf("got %v, want ENOSPC", err)
+	}
+	m.fail = nil
+	noError(t, s.round(true))
+	s = memStore(t, m.after(lost, nil), &fatalErr)
+	v, err := s.Version(t.Context(), "a", 1)
+	if err != nil || string(v.Text) != "return 1" {
+		t.Errorf("version 1 is %q, %v; want the committed source", v.Text, err)
+	}
+}

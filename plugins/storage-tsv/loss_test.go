@@ -245,3 +245,31 @@ func TestRepairedFileIsExportedAgain(t *testing.T) {
 	l.damageAndRestart(damage)
 	l.want("f0.txt")
 }
+
+func TestUnchangedLossesAreNotRewritten(t *testing.T) {
+	l := newLossy(t, t, removing("state/c/base.tsv"))
+	l.want("c: ")
+	l.must(l.round(true))
+	before := l.m.ops
+	l.must(l.round(false))
+	if l.m.ops != before {
+		t.Errorf("an idle round made %d disk operations, want none", l.m.ops-before)
+	}
+}
+
+func TestLossRemainsIfDamageCannotBeRemoved(t *testing.T) {
+	const table = "state/a/state.tsv"
+	l := newLossy(t, t, replacing(table, `"n13"`, `"n14"`))
+	l.want(table)
+	l.must(l.round(true))
+	l.m.fail = func(op, name string) error {
+		if op == "write" && name == table {
+			return syscall.EIO
+		}
+		return nil
+	}
+	if _, err := l.AcceptLosses(t.Context(), "a"); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("got %v, want errs.Unavailable", err)
+	}
+	wantLoss(t, l.Store, table)
+}

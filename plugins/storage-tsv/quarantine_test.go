@@ -231,3 +231,15 @@ func TestNewIncarnationKeepsForeignFiles(t *testing.T) {
 		t.Errorf("remaining files: %v, %v; want .git and notes.txt", left, err)
 	}
 }
+
+// TestBadVersionsDoNotBlockRebuild checks that one unusable table does not prevent a startup without objects.tsv.
+func TestBadVersionsDoNotBlockRebuild(t *testing.T) {
+	f := newFolder(t)
+	s := f.open()
+	mustCommit(t, s, numberedCommit("a", 1), numberedCommit("b", 1))
+	noError(t, s.Close(t.Context()))
+	noError(t, os.Remove(f.path(objectsFile)))
+	noError(t, os.MkdirAll(f.path("versions/a/metadata.tsv"), 0o700))
+	wantCommits(t, f.open(), "b", 1)
+	f.wantLogged("cannot read the object's versions")
+}
