@@ -21,6 +21,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -118,6 +119,18 @@ func Parallel(t *testing.T) {
 	if !called {
 		t.Parallel()
 	}
+}
+
+// Bubble runs f as a parallel test with a fake clock; see package synctest. Waiting then takes no time, and a busy
+// machine cannot make a timeout expire. The clock advances only while all of the test's goroutines are blocked, so f
+// must not use sockets, child processes, file notifications, an endless script, or its parent test's context.
+func Bubble(t *testing.T, f func(*testing.T)) {
+	Parallel(t)
+	synctest.Test(t, func(t *testing.T) {
+		parallelTests.Store(t, true)                // synctest forbids t.Parallel
+		t.Cleanup(func() { time.Sleep(time.Hour) }) // lets the goroutines that wait for a timeout end
+		f(t)
+	})
 }
 
 // SkipIfRace skips an expensive test in which the race detector could find nothing, because the test is sequential or
