@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/backup"
@@ -13,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // growingCluster moves all objects to a station that has just joined, once joined is set.
@@ -36,10 +38,50 @@ func TestMigrationNeedsFreeze(t *testing.T) {
 	s.parts.Backups.Cluster, s.store.onExport = cluster, func() { cluster.joined.Store(true) }
 	text := backedUpCounter + ` object.history, object.migrations = false, { "fill" } function fill() state.set("n", 1) end`
 	_, err := s.parts.Sources.Publish(t.Context(), sources.Publication{Object: "a", Text: []byte(text)})
-	if err == nil || errs.From(err).Code != "needs_discard" || !strings.Contains(err.Error(), "may have accepted writes") {
-		t.Fatalf("got %v, want a refusal", err)
+	if !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "may have accepted writes") {
+		t.Fatalf("got %v, want a temporary refusal", err)
 	}
 	s.do("POST", "/objects/a", "").want(t, 200, "2")
+}
+
+// TestOutageNeedsNoDiscard checks that no operation advises discarding data that is only unreachable.
+func TestOutageNeedsNoDiscard(t *testing.T) {
+	t.Parallel()
+	const migrating = backedUpCounter + `
+		object.history = false
+		object.migrations = { "fill" }
+		function fill() state.set("n", 0) end`
+	for name, change := range map[string]func(s *station, backupFile string) string{
+		"deploy": func(s *station, _ string) string {
+			return s.do("POST", "/api/deployments", fmt.Sprintf(`{"force":true,"files":{"b.lua":%q}}`, migrating)).body
+		},
+		"save": func(s *station, _ string) string {
+			return s.do("PUT", "/api/objects/b/source", fmt.Sprintf(`{"code":%q}`, migrating)).body
+		},
+		"import": func(s *station, _ string) string {
+			return s.do("POST", "/api/objects/b/state/import", `{"name":"file","plan":{"new":1,"saves":true}}`).body
+		},
+		"restore": func(s *station, backupFile string) string {
+			s.store.unexportable = "a" // a lasting failure must not hide the outage
+			return fmt.Sprint(s.restore("replace=true", backupFile).Error)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testenv.Bubble(t, func(t *testing.T) {
+				s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
+				s.do("POST", "/objects/b", "")
+				backupFile := s.do("GET", "/api/backup", "").body
+				s.store.unreachable = "b"
+				got := change(s, backupFile)
+				temporary := strings.Contains(got, "unavailable") && strings.Contains(got, "not responding. Try again")
+				if !temporary || strings.Contains(got, "discard") {
+					t.Errorf("got %s, want advice to try again, and none to discard data", got)
+				}
+				synctest.Wait() // the freeze ends in the background
+				s.do("POST", "/objects/b", "").want(t, 200, "2")
+			})
+		})
+	}
 }
 
 const (

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/code/sources"
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/internal/rpc"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model/instance"
@@ -98,7 +99,7 @@ func (c *creation) writeFrozen(ctx context.Context, objects []id.Object) error {
 			return err
 		}
 		if f := c.manifest.Failed; len(f) > 0 {
-			return errs.New(errs.Unavailable, "", "Cannot read %s: %s", f[0].Name, f[0].Error)
+			return c.readError(f[0])
 		}
 	}
 	c.listLosses(ctx, func(object id.Object) bool { return slices.Contains(objects, object) })
@@ -114,7 +115,8 @@ func (r *restore) checkFrozen(p *RestoredObject) error {
 	if request, found := r.frozen.Load(home); found && request.(context.Context).Err() == nil {
 		return nil
 	}
-	return errs.New(errs.Unavailable, "", "Station %q has started, stopped or not responded, so it may have accepted writes.", home)
+	return errs.New(errs.Unavailable, "home_down",
+		"Station %q has started, stopped or not responded, so it may have accepted writes.", home)
 }
 
 // saveReplaced saves the restore's objects as they are now, and sets r.done.Saved.
@@ -130,7 +132,7 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 			lacks = &c.manifest.Failed[i]
 		}
 		if lacks != nil && !r.Discard {
-			return Manifest{}, errs.New(errs.Unavailable, "", "Cannot read %s: %s", lacks.Name, lacks.Error)
+			return Manifest{}, c.readError(*lacks)
 		}
 		if err := c.close(); err != nil {
 			return Manifest{}, err
@@ -146,6 +148,11 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	case err != nil && r.Rename:
 		return errs.New(errs.Unavailable, "", "Nothing was renamed, because the data could not be saved first. %s", errs.From(err).Text())
 	case err != nil && !r.Discard && slices.ContainsFunc(r.plan.Objects, isReplaced):
+		if retryable.Outage(err) {
+			return errs.Wrap(errs.Unavailable, "backup.Restore", err,
+				"Nothing was restored, because the current data could not be saved first. %s Try again shortly.",
+				errs.From(err).Text())
+		}
 		return errs.New(errs.Conflict, "needs_discard", "Nothing was restored, because the current data could not be saved first. %s "+
 			"Fix that and try again, or pass --discard to restore anyway.", errs.From(err).Text())
 	case err != nil:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -14,7 +15,7 @@ type SaveFunc func(ctx context.Context, s Step, objects []id.Object) (wayBack st
 
 // SaveBeforeMigrations saves the large objects of each step of a checked plan that adds migrations, while the objects still have their old
 // code. The saved objects refuse writes until the caller, which stores the versions next, calls thaw. Unless discard is set, a failure
-// results in errs.Source, or in errs.Busy if it is temporary.
+// results in errs.Source, or in errs.Busy or errs.Unavailable if it is temporary.
 func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, save SaveFunc, discard bool) (thaw func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	thaw = func() {
@@ -34,13 +35,9 @@ func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, save Save
 			o.Log.Warn("migrating data that could not be saved first", "object", s.Object, "error", err)
 			const format = "The data of %s was not saved, so its migration may be irreversible. %s"
 			plan[i].saved = []Note{{true, fmt.Sprintf(format, s.Object, errs.From(err).Text())}}
-		case errs.Is(err, errs.Busy):
-			thaw()
-			return nil, err
 		case err != nil:
 			thaw()
-			return nil, errs.New(errs.Source, "needs_discard", "%s: the code was not changed, because the data could not be saved before "+
-				"its migration. %s Fix that and try again, or deploy, save or restore with --discard.", s.Path, errs.From(err).Text())
+			return nil, unsavedError(s, err)
 		case len(saved) > 0:
 			for _, n := range saved {
 				o.Log.Info("prepared a migration", "object", s.Object, "details", n.Message)
@@ -49,6 +46,21 @@ func (o *Manager) SaveBeforeMigrations(ctx context.Context, plan Plan, save Save
 		}
 	}
 	return thaw, nil
+}
+
+// unsavedError returns the refusal of a step whose data could not be saved. It suggests discarding the data only if
+// waiting cannot help.
+func unsavedError(s Step, cause error) error {
+	if errs.Is(cause, errs.Busy) {
+		return cause
+	}
+	problem := fmt.Sprintf("%s: the code was not changed, because the data could not be saved before its migration. %s",
+		s.Path, errs.From(cause).Text())
+	if retryable.Outage(cause) {
+		return errs.Wrap(errs.Unavailable, "sources.SaveBeforeMigrations", cause, "%s Try again shortly.", problem)
+	}
+	return errs.New(errs.Source, "needs_discard",
+		"%s Fix that and try again, or deploy, save or restore with --discard.", problem)
 }
 
 func (o *Manager) saveStep(ctx context.Context, s Step, save SaveFunc) ([]Note, error) {
