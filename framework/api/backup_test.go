@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const backedUpCounter = `function POST() return state.incr("n") end function GET() return state.get("n") end`
@@ -90,7 +91,9 @@ func TestUnfinishedRestore(t *testing.T) {
 }
 
 // TestRestoreNeedsRoom checks that a restore needs room for one replacement at a time, and changes nothing without that room.
-func TestRestoreNeedsRoom(t *testing.T) {
+func TestRestoreNeedsRoom(t *testing.T) { testenv.Bubble(t, testRestoreNeedsRoom) }
+
+func testRestoreNeedsRoom(t *testing.T) {
 	s := open(t, "a.lua", backedUpCounter, "b.lua", backedUpCounter)
 	for _, object := range []string{"a", "b"} {
 		s.do("PUT", "/api/objects/"+object+"/files/f", strings.Repeat("x", 1<<20)).wantStatus(t, 201)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // slowConn is a connection that delivers rate bytes per second, up to n bytes.
@@ -128,7 +129,9 @@ func TestClientGone(t *testing.T) {
 }
 
 // TestArchives checks that a backup of an object can be restored under another ID, and that a truncated archive is always detected.
-func TestArchives(t *testing.T) {
+func TestArchives(t *testing.T) { testenv.Bubble(t, testArchives) }
+
+func testArchives(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("POST", "/objects/a", "", "X-Request-Id: once")
 	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamChunkSize))

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	parallel := 16
+	parallel := 32
 	if testenv.Race { // with more, the slowed TLS handshakes exceed peerTimeout on a busy machine
 		parallel = 4
 	}

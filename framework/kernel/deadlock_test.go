@@ -41,7 +41,9 @@ func (m callbackPeer) Forward(ctx context.Context, _ id.Station, c model.Call) (
 
 // TestDeadlockAcrossStations checks that a deadlock is broken when object a waits for object b, and b waits for another station
 // that calls a.
-func TestDeadlockAcrossStations(t *testing.T) {
+func TestDeadlockAcrossStations(t *testing.T) { testenv.Bubble(t, testDeadlockAcrossStations) }
+
+func testDeadlockAcrossStations(t *testing.T) {
 	m := callbackPeer{fakePeers{}, &station{}, make(chan struct{}), make(chan struct{})}
 	*m.station = *newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Peers: m, Limits: generousLimits()})
 	m.put(t, "a", relay("b", "PUT"))

@@ -109,6 +109,7 @@ func TestDeclared(t *testing.T) {
 }
 
 func TestLoadHasADeadline(t *testing.T) {
+	t.Parallel()
 	p, err := Compile([]byte("while true do end"))
 	if err != nil {
 		t.Fatal(err)

@@ -66,6 +66,7 @@ func TestYieldNotNeeded(t *testing.T) {
 
 // TestYieldCountsTowardTheDeadline checks that a call ends immediately if Yield returns after the deadline.
 func TestYieldCountsTowardTheDeadline(t *testing.T) {
+	t.Parallel()
 	vm, r := loadWith(t, "function GET() while true do end end", noStepLimit()), request("GET")
 	r.Deadline = time.Now().Add(time.Second) // long enough to reach a yield on a busy machine
 	r.Yield = func() {
@@ -79,6 +80,7 @@ func TestYieldCountsTowardTheDeadline(t *testing.T) {
 
 // TestLoadsYield checks that a script load yields just as a call does, and that the wait does not count toward the load time limit.
 func TestLoadsYield(t *testing.T) {
+	t.Parallel()
 	p, err := Compile([]byte("while true do end"))
 	if err != nil {
 		t.Fatal(err)

@@ -10,5 +10,6 @@ import (
 )
 
 func TestContract(t *testing.T) {
+	t.Parallel()
 	clustertest.Test(t, func(*testing.T) cluster.Cluster { return clusterraft.New(slog.New(slog.DiscardHandler), "test") })
 }

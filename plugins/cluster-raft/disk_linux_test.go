@@ -19,6 +19,7 @@ import (
 
 // TestFullDisk checks that a full disk makes the plugin unhealthy, and that the plugin recovers once space is available again.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=2m"); err != nil {
 		t.Skipf("cannot mount a small file system here (that needs root): %v", err)

@@ -8,4 +8,4 @@ import (
 )
 
 // Each backup waits for the next full second, so many tests can run at once.
-func TestMain(m *testing.M) { os.Exit(testenv.Main(m, 16)) }
+func TestMain(m *testing.M) { os.Exit(testenv.Main(m, 32)) }

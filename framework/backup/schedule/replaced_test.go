@@ -18,6 +18,7 @@ import (
 // TestReplacedExpires checks that a saved backup is kept for seven days, even by a station that has no backup destination, and
 // for as long as an unfinished restore needs it.
 func TestReplacedExpires(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{Replaced: t.TempDir(), Station: "station1", Cluster: standalone{}, Table: memoryTable{}})
 		var needed atomic.Value

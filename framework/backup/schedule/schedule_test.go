@@ -313,6 +313,7 @@ func TestBackupWithFullStorage(t *testing.T) {
 }
 
 func TestForeignBackups(t *testing.T) {
+	t.Parallel()
 	start := func(t *testing.T) (f *fixture, names []string) {
 		f = newFixture(t)
 		for age := range time.Duration(7) {
@@ -432,6 +433,7 @@ func TestResticHasADeadline(t *testing.T) {
 }
 
 func TestBackupFromTheFutureIsNotTheNewest(t *testing.T) {
+	t.Parallel()
 	t.Run("foreign", func(t *testing.T) {
 		f := newFixture(t)
 		future := f.plant("ffffffffffff", -365*day)

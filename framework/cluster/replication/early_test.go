@@ -15,7 +15,9 @@ import (
 )
 
 // TestRequestBeforeScan checks that a new home waits for a peer that has just started and has not scanned its replicas yet.
-func TestRequestBeforeScan(t *testing.T) {
+func TestRequestBeforeScan(t *testing.T) { testenv.Bubble(t, testRequestBeforeScan) }
+
+func testRequestBeforeScan(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "counter")
 	n.set("counter", "n", "1")

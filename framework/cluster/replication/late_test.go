@@ -10,7 +10,9 @@ import (
 
 // TestLateRegistry checks that a station catches up even if an object's new home contacts it before the local registry has
 // recorded the move.
-func TestLateRegistry(t *testing.T) {
+func TestLateRegistry(t *testing.T) { testenv.Bubble(t, testLateRegistry) }
+
+func testLateRegistry(t *testing.T) {
 	n := newNetwork(t, "s1", "s2")
 	n.create("s2", "counter")
 	n.set("counter", "a", "1")

@@ -9,7 +9,9 @@ import (
 )
 
 // TestWaitsForPeer checks that the sync progress names a peer that does not report its positions.
-func TestWaitsForPeer(t *testing.T) {
+func TestWaitsForPeer(t *testing.T) { testenv.Bubble(t, testWaitsForPeer) }
+
+func testWaitsForPeer(t *testing.T) {
 	n := newNetwork(t, "s1")
 	n.lose(func(_ id.Station, path string) bool { return path == "/replication/positions" })
 	s2 := n.join("s2")

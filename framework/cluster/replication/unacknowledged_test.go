@@ -7,11 +7,14 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUnacknowledgedCommit checks that if the storage plugin saves a commit but restarts before acknowledging it, the replicas still
 // receive the commit, even if the object stays idle.
-func TestUnacknowledgedCommit(t *testing.T) {
+func TestUnacknowledgedCommit(t *testing.T) { testenv.Bubble(t, testUnacknowledgedCommit) }
+
+func testUnacknowledgedCommit(t *testing.T) {
 	n := newNetwork(t)
 	var lost atomic.Bool
 	n.disk.AfterCommit = func(context.Context, []storage.Commit) error {

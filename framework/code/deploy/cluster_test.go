@@ -63,7 +63,9 @@ func TestRegistry(t *testing.T) {
 }
 
 // TestUnappliedSave checks that health reports a member that keeps running old code after a save, which records no deployment.
-func TestUnappliedSave(t *testing.T) {
+func TestUnappliedSave(t *testing.T) { testenv.Bubble(t, testUnappliedSave) }
+
+func testUnappliedSave(t *testing.T) {
 	s := workspacetest.NewServerCluster(t, clustertest.NewMemory(), 2, "a.lua", `function GET() return "one" end`)
 	member := s[1]
 	member.Expect("a", "one")

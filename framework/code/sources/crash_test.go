@@ -66,6 +66,7 @@ func TestCrashWhileRestoringAModule(t *testing.T) {
 
 // TestUnknownOutcome checks that after an unacknowledged change, a server ends up serving whatever storage holds.
 func TestUnknownOutcome(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(b *fixture) error
 		want   string

@@ -1,3 +1,5 @@
+//go:build slow || soak || race
+
 package workspace_test
 
 import (

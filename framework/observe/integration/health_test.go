@@ -20,6 +20,7 @@ import (
 
 // TestSummary checks that each kind of object problem appears in the summary until the problem is fixed.
 func TestSummary(t *testing.T) {
+	t.Parallel()
 	b := newFixture(t, "shop.lua", `function GET() error("no price") end`,
 		"news.lua", `function GET(request) if request.fail then error("no news") end return "none" end`,
 		"mail.lua", `function GET() schedule.after(0, "send", nil, { retries = 0 }) schedule.after(3600, "send") end
@@ -101,6 +102,7 @@ function send() error("no such address") end`,
 
 // TestSummaryReportsBacklog checks that the summary names an object whose calls have been waiting for a long time.
 func TestSummaryReportsBacklog(t *testing.T) {
+	t.Parallel()
 	b := newFixture(t, "diary.lua", `
 function POST() log.info("in flight") end
 function GET() return #log.query{} end`)

@@ -203,6 +203,7 @@ function count(cursor) state.incr("n") return (cursor or 0) + 1 end
 function GET() state.set("called", true) end`
 
 func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
+	t.Parallel()
 	s := newStation(t)
 	s.serve(endless)
 	var rejected sync.WaitGroup
@@ -235,6 +236,7 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 
 // TestRerunCallWaits checks that a call that began on the old version and is rerun on the new one waits for migrations like any other call.
 func TestRerunCallWaits(t *testing.T) {
+	t.Parallel()
 	s := newStation(t)
 	s.serve(`function POST() http.fetch{ url = "http://example.com/" } state.set("old", true) end`)
 	done := make(chan error)

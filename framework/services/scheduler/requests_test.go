@@ -70,8 +70,9 @@ function GET() return state.all() end`
 
 // TestRequests checks that a request is retried with the same idempotency key, and that the callback receives the last
 // response.
-func TestRequests(t *testing.T) {
-	t.Parallel()
+func TestRequests(t *testing.T) { testenv.Bubble(t, testRequests) }
+
+func testRequests(t *testing.T) {
 	p := &fakeServer{keys: map[string][]string{}}
 	a := newFixture(t, client, p)
 	a.call("POST")

@@ -129,8 +129,9 @@ func (a fixture) logged(t *testing.T) map[string]bool {
 
 // TestSend checks that emails are sent alongside the object's other jobs, and are retried after a temporary failure. An email
 // that is still being sent at shutdown is sent at the next startup.
-func TestSend(t *testing.T) {
-	t.Parallel()
+func TestSend(t *testing.T) { testenv.Bubble(t, testSend) }
+
+func testSend(t *testing.T) {
 	sender := &fakeMailer{sent: map[string][]string{}}
 	a := newFixture(t, writer, sender)
 	a.call("POST")

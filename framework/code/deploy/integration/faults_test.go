@@ -56,6 +56,7 @@ func (s *station) wantOneRelease() (isNew bool) {
 // TestStorageErrorAtEveryStep makes each commit of a deployment fail in turn. The commit is either not stored, or stored but not
 // acknowledged.
 func TestStorageErrorAtEveryStep(t *testing.T) {
+	testenv.Parallel(t)
 	for _, fault := range []string{"refused", "unacknowledged", "lost"} {
 		t.Run(fault, func(t *testing.T) {
 			testenv.Parallel(t)

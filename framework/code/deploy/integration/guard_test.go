@@ -170,6 +170,7 @@ func reason(err error) string {
 }
 
 func TestEveryPathPassesTheGuard(t *testing.T) {
+	testenv.Parallel(t)
 	for _, r := range refusals {
 		for form, inModule := range map[string]bool{"script": false, "module": true} {
 			if inModule && r.live == withInstances { // a module cannot set object.instances

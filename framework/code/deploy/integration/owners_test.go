@@ -9,6 +9,7 @@ import (
 
 // TestBusyProject checks that one project's deployments do not push out another project's ownership or rollback.
 func TestBusyProject(t *testing.T) {
+	t.Parallel()
 	s := newStation(t)
 	for i := range 7 {
 		s.deploy(deploy.Request{Project: "quiet", Files: files{"a.lua": returns(fmt.Sprint(i))}})

@@ -52,6 +52,7 @@ func (l *lockedLog) String() string {
 // watch creates a folder with the given files and starts watching it. Each file's content is its own path.
 func watch(t *testing.T, prepare func(*Folder), names ...string) *watcher {
 	t.Helper()
+	testenv.Parallel(t)
 	w := &watcher{t: t, dir: t.TempDir(), texts: map[string][]string{}}
 	for _, name := range names {
 		w.write(name, name)
