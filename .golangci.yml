@@ -32,6 +32,8 @@ linters:
       forbid:
         - pattern: ^L\.(Check|Opt)(Int|Int64|Number|String)$
           msg: gopher-lua converts strings and numbers by Go's rules; use framework/luahost/internal/engine/arguments.go
+        - pattern: ^chromedp\.Navigate(Back|Forward)?$
+          msg: this fails if the page is still navigating; use the helpers in cmd/station/e2e/browser/navigate_test.go
     nolintlint:
       require-explanation: true
       require-specific: true

@@ -13,9 +13,11 @@ var boltScripts = []string{"backup_object", "data", "follow", "logquery", "logs"
 
 // TestScriptsOnBolt runs a subset of the test scripts against the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {
-	var files []string
-	for _, name := range boltScripts {
-		files = append(files, scriptFile(name))
-	}
-	runScriptsOn(t, files, scriptStorage{name: "bolt", config: stationtest.BoltConfig(t)})
+	t.Parallel()
+	runScriptsOn(t, scriptFiles(boltScripts), scriptStorage{name: "bolt", config: stationtest.BoltConfig(t)})
+}
+
+func TestKernelKilledOnBolt(t *testing.T) {
+	t.Parallel()
+	killKernel(t, stationtest.BoltFlags(t))
 }

@@ -15,6 +15,7 @@ import (
 
 // TestDevSingleStation checks that "station cluster dev" works with one station and makes the --env variables available to scripts.
 func TestDevSingleStation(t *testing.T) {
+	t.Parallel()
 	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)

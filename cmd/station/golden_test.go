@@ -7,6 +7,7 @@ import (
 
 // TestGolden checks that the data of every release is still readable. TestGoldenOnPostgres and TestGoldenBucket need other programs.
 func TestGolden(t *testing.T) {
+	t.Parallel()
 	for _, archive := range []string{"standalone", "member", "backup", "export"} {
 		t.Run(archive, func(t *testing.T) {
 			t.Parallel()

@@ -14,6 +14,7 @@ import (
 // TestScriptsOnRaft runs the test scripts for instances, pruned senders and reversed restores on the only member of a cluster, where a
 // deletion leaves a tombstone.
 func TestScriptsOnRaft(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/script/instances*.txtar")
 	if err != nil {
 		t.Fatal(err)

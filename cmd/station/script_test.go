@@ -106,9 +106,18 @@ var slowScripts = strings.Fields(`
 	replay_once requests restore_reverse restore_reverse_created restored rollback rollback_restored rollback_static saves stored
 	stored_code swap tests tokens twins undo undo_conflicts undo_migrations upkeep user_registry versions watch
 	golden_tenants instances_deletion loss_many migration_growth restore_unit tenants_names tenants_restore
+	backup_latest golden_conflicts instances_undo loss_advice loss_repair migration_saved restore_accounts save_guard
 `)
 
 func scriptFile(name string) string { return filepath.Join("testdata/script", name+".txtar") }
+
+func scriptFiles(names []string) []string {
+	var files []string
+	for _, name := range names {
+		files = append(files, scriptFile(name))
+	}
+	return files
+}
 
 // TestScripts runs each of testdata/script/*.txtar, except slowScripts, in its own folder. A PATH such as //shop.localhost/cart addresses
 // the site of the object "shop". In addition to testscript's built-in commands, the scripts can use:
@@ -133,9 +142,12 @@ func scriptFile(name string) string { return filepath.Join("testdata/script", na
 //	mailserver [N]              start an SMTP server that rejects the first N emails and saves the rest in emails/
 //	bolt FILE                   write a settings file that selects the plugin in sdk/examples/storage-bolt
 //
+// A call may take a minute. To test the time limit or the step limit, start with "env STATION_LIMITS_CALL_TIME=".
+//
 // The scripts also run on other storage plugins. $STORAGE is the plugin's name, and the conditions [tsv] and [postgres] test for it. The
 // condition [watch] is true if a station on that storage watches its scripts folder.
 func TestScripts(t *testing.T) {
+	t.Parallel()
 	files, err := filepath.Glob("testdata/script/*.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts (%v)", err)
@@ -194,6 +206,7 @@ func runScriptsOn(t *testing.T, files []string, storage scriptStorage) {
 		Setup: func(env *testscript.Env) error {
 			env.Vars = append(env.Vars, "STATION="+path, "PATH="+filepath.Dir(path)+string(os.PathListSeparator)+os.Getenv("PATH"))
 			env.Setenv("TESTDATA", testdata)
+			env.Setenv(stationtest.CallTimeVariable, os.Getenv(stationtest.CallTimeVariable))
 			env.Setenv("STORAGE", storage.name)
 			env.Vars = append(env.Vars, storage.env...)
 			if storage.config != "" {
@@ -258,6 +271,11 @@ func scriptBundled(ts *testscript.TestScript, _ bool, folders []string) {
 	}
 }
 
+// serveVariables are the variables that a station always takes from its test script.
+var serveVariables = []string{
+	"STATION_SMTP", "STATION_MAIL_FROM", "STATION_STORAGE_URL", "PGPASSWORD", stationtest.CallTimeVariable,
+}
+
 func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	if neg {
 		ts.Fatalf("to check that a station fails to start, use: ! exec station serve")
@@ -280,7 +298,7 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 			cmd.Env = append(cmd.Env, arg+"="+ts.Getenv(arg))
 		}
 	}
-	for _, name := range []string{"STATION_SMTP", "STATION_MAIL_FROM", "STATION_STORAGE_URL", "PGPASSWORD"} {
+	for _, name := range serveVariables {
 		cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
 	}
 	r, err := stationtest.Run(cmd)

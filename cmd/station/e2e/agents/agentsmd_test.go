@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package agents_test
 
 import (
@@ -28,6 +30,7 @@ func initProject(t *testing.T) (dir, text string) {
 
 // TestInstructionsWork runs the script and the commands in AGENTS.md.
 func TestInstructionsWork(t *testing.T) {
+	t.Parallel()
 	dir, text := initProject(t)
 	if lines := strings.Count(text, "\n"); lines > 80 {
 		t.Errorf("AGENTS.md has %d lines, want at most 80", lines)
@@ -45,9 +48,6 @@ func TestInstructionsWork(t *testing.T) {
 	recipes := regexp.MustCompile(`recipe.*also: (.+)`).FindStringSubmatch(text)[1]
 	for recipe := range strings.SplitSeq(recipes, ", ") {
 		commands += "station docs recipes/" + recipe + "\n"
-	}
-	if err := os.WriteFile(filepath.Join(dir, "station.hcl"), []byte(`limits { call_time = "1m" }`), 0o600); err != nil {
-		t.Fatal(err)
 	}
 	s := stationtest.LaunchIn(t, dir)
 	out := ""

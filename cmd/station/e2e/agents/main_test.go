@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package agents_test tests the features for coding agents: "station mcp" and the AGENTS.md file that "station init" writes.
 package agents_test
 

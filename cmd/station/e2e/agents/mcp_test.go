@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package agents_test
 
 import (
@@ -48,8 +50,7 @@ type shop struct {
 func newShop(t *testing.T) *shop {
 	t.Helper()
 	s := &shop{dir: project(t, map[string]string{
-		"station.hcl": `env = ["HOOK"]` + "\n" + `outgoing = ["127.0.0.0/8"]` + "\n" + `mail_from = "shop@example.com"` + "\n" +
-			"limits {\n  call_time = \"1m\"\n}\n",
+		"station.hcl":            `env = ["HOOK"]` + "\n" + `outgoing = ["127.0.0.0/8"]` + "\n" + `mail_from = "shop@example.com"` + "\n",
 		"secret.txt":             localSecret,
 		"secret.lua":             "error('" + localSecret + "')",
 		"scripts/shop.lua":       shopScript,

@@ -17,6 +17,7 @@ import (
 
 // TestTypeScriptClient runs the checks of TestMCP through the official TypeScript client, on which most coding agents are built.
 func TestTypeScriptClient(t *testing.T) {
+	t.Parallel()
 	testenv.Program(t, "npm")
 	folder := t.TempDir()
 	if err := os.CopyFS(folder, os.DirFS("testdata/client")); err != nil {

@@ -30,6 +30,7 @@ const (
 
 // TestClub runs the club recipe through its whole life cycle on a server, using the commands on the recipe's page.
 func TestClub(t *testing.T) {
+	t.Parallel()
 	members := testenv.Size(60, 30_000)
 	c := &club{t: t, project: t.TempDir(), backups: t.TempDir(), home: t.TempDir()}
 	c.startServer()
@@ -130,7 +131,6 @@ backup {
   to       = %q
   min_free = "1MiB"
 }
-limits { call_time = "1m" } # for slow machines
 `, mail.URL, c.backups)
 	c.server = stationtest.LaunchHTTPS(t, dir, settings, "127.0.0.1", "club.example.com")
 	c.ciToken = strings.TrimSpace(c.documented(c.operator, "sudo station token create ci --can deploy --expires 90d"))

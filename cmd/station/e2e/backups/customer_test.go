@@ -109,6 +109,7 @@ func TestCustomerOnRaft(t *testing.T) {
 
 // TestTenantChangesDuringBackup deletes a tenant while a backup is stalled at a large object, between a mounted script and the tenant.
 func TestTenantChangesDuringBackup(t *testing.T) {
+	t.Parallel()
 	for large, then := range map[string]struct{ command, path, want string }{
 		"shelf": {"station rm team:ada --release --yes\nstation create team:ada", "/rooms/a", "no note"},
 		"vault": {"station run team:ada DELETE", "/zones/a", "first, first"},

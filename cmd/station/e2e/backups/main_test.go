@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package backups_test tests scheduled backups with real processes. The commands are also covered by backup_schedule.txtar.
 package backups_test
 

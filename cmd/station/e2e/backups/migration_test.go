@@ -100,10 +100,12 @@ func checkTenantMigration(t *testing.T, c *stationtest.Cluster) {
 }
 
 func TestTenantMigrationOnOneStation(t *testing.T) {
+	t.Parallel()
 	checkTenantMigration(t, standalone(t, smallUndo))
 }
 
 func TestTenantMigrationOnRaft(t *testing.T) {
+	t.Parallel()
 	checkTenantMigration(t, stationtest.NewCluster(t, 3, smallUndo))
 }
 
@@ -142,6 +144,12 @@ func checkRenameWithMessages(t *testing.T, c *stationtest.Cluster) {
 	}
 }
 
-func TestRenameOnOneStation(t *testing.T) { checkRenameWithMessages(t, standalone(t)) }
+func TestRenameOnOneStation(t *testing.T) {
+	t.Parallel()
+	checkRenameWithMessages(t, standalone(t))
+}
 
-func TestRenameOnRaft(t *testing.T) { checkRenameWithMessages(t, stationtest.NewCluster(t, 3)) }
+func TestRenameOnRaft(t *testing.T) {
+	t.Parallel()
+	checkRenameWithMessages(t, stationtest.NewCluster(t, 3))
+}

@@ -255,7 +255,7 @@ func checkRestore(t *testing.T, p *provider) {
 
 func TestLongRequestsAcrossCrashes(t *testing.T) {
 	t.Parallel()
-	c := standalone(t, allowLoopback)
+	c := standalone(t, allowLoopback, stationtest.CallTimeVariable+"=") // one request must outlast the time limit
 	p, m := newProvider(t, c), c.Members[0]
 	stopped := p.open(t)
 	must(t, m.Stop())

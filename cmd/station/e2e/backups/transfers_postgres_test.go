@@ -15,10 +15,14 @@ func TestTransfersOnPostgres(t *testing.T) { checkTransfers(t, threeOnPostgres(t
 func TestCustomerOnPostgres(t *testing.T) { checkCustomer(t, threeOnPostgres(t)) }
 
 func TestTenantMigrationOnPostgres(t *testing.T) {
+	t.Parallel()
 	checkTenantMigration(t, threeOnPostgres(t, smallUndo))
 }
 
-func TestRenameOnPostgres(t *testing.T) { checkRenameWithMessages(t, threeOnPostgres(t)) }
+func TestRenameOnPostgres(t *testing.T) {
+	t.Parallel()
+	checkRenameWithMessages(t, threeOnPostgres(t))
+}
 
 func TestLongRequestsOnPostgres(t *testing.T) {
 	t.Parallel()

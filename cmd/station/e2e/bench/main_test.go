@@ -12,5 +12,5 @@ import (
 func TestMain(m *testing.M) {
 	stationtest.Helper("bare-hello", bareHello)
 	stationtest.Helper("orders-extension", ordersExtension)
-	stationtest.Main(m)
+	stationtest.MainWithDefaultLimits(m)
 }

@@ -73,6 +73,7 @@ func buildApp(t *testing.T, builds ...string) string {
 // TestBuiltApp serves an app with web.app while new builds are deployed. Every page that a visitor opens must work and must
 // load all of its assets from the same build. A visitor's upload must not replace any of the app's files.
 func TestBuiltApp(t *testing.T) {
+	t.Parallel()
 	ctx := browser(t)
 	builds := buildApp(t, "one", "two")
 	s := launchSites(t, map[string]string{"shop": `

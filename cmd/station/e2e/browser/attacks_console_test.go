@@ -54,7 +54,7 @@ func TestConsoleIsolation(t *testing.T) {
 	foreign := httptest.NewServer(http.HandlerFunc(foreignSite))
 	defer foreign.Close()
 	const mark = "mark-of-the-console"
-	o := newOperator(t, s.URL)
+	o := newOperator(t, s.URL, completeChromium(t))
 	o.open("o/bank")
 	do(t, o.ctx, chromedp.Evaluate[chromedp.Void](fmt.Sprintf(
 		"localStorage.setItem(%[1]q, 1); indexedDB.open(%[1]q); document.cookie = %[1]q + '=1'; window.name = 'console'", mark)))

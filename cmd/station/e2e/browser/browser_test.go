@@ -24,10 +24,23 @@ var (
 	hasBrowser sync.Map // names of tests that hold a slot
 )
 
-// browser starts Chromium and returns its chromedp context.
+// browser starts the complete Chromium and returns its chromedp context. Tests of pages use newVisitor instead.
 func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
 	t.Helper()
-	path := testenv.Program(t, "chromium")
+	return startBrowser(t, append(more, completeChromium(t))...)
+}
+
+// completeChromium selects Chromium instead of its headless shell, which is much cheaper. Use it if a test depends on
+// the browser's own behavior, such as its caches, history, tabs, profile or isolation of sites.
+func completeChromium(t *testing.T) chromedp.ExecAllocatorOption {
+	t.Helper()
+	return chromedp.ExecPath(testenv.Program(t, "chromium"))
+}
+
+// startBrowser starts Chromium's headless shell, unless an option selects another program.
+func startBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
+	t.Helper()
+	path := testenv.Program(t, "chromium-headless-shell")
 	if _, has := hasBrowser.LoadOrStore(t.Name(), true); !has {
 		browsers <- struct{}{}
 		t.Cleanup(func() {
@@ -62,7 +75,7 @@ func TestHomeInBrowser(t *testing.T) {
 		if _, err := chromedp.Call(o.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
 		}); err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 		o.visitor.open(s.URL)
 		o.waitForURL("/console/")
@@ -84,7 +97,7 @@ func TestHomeInBrowser(t *testing.T) {
 func do(t *testing.T, ctx context.Context, actions ...chromedp.Action[chromedp.Void]) {
 	t.Helper()
 	if err := chromedp.Do(ctx, actions...); err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 }
 
@@ -94,7 +107,7 @@ func newTab(t *testing.T, ctx context.Context, actions ...chromedp.Action[chrome
 	tabs := func() (ids []target.ID) {
 		all, err := chromedp.Targets(ctx)
 		if err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 		for _, tab := range all {
 			if tab.Type == "page" {

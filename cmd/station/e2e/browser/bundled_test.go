@@ -15,6 +15,7 @@ import (
 // TestBundledSites uses each bundled website, and the one that `station new --site` writes, on a phone-sized screen
 // with only the keyboard.
 func TestBundledSites(t *testing.T) {
+	t.Parallel()
 	v := newVisitor(t)
 	work, _ := stationtest.WorkDir(t)
 	stationtest.Shell(t, work, "", "station new notes --site")
@@ -44,7 +45,7 @@ func useBlog(v visitor, site string) {
 	v.waitForText("Send this link to Ada")
 	link, err := chromedp.Run(v.ctx, chromedp.Evaluate[string](`document.querySelector("[role=status] a").href`))
 	if err != nil {
-		v.t.Fatal(err)
+		commandFailed(v.t, err)
 	}
 	v.open(link)
 	v.fill("New password (at least 8 characters)", "correct horse")

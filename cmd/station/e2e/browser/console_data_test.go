@@ -167,7 +167,7 @@ func TestConsoleLargeState(t *testing.T) {
 	later := func(script string) { // lets the test control when notifications expire
 		t.Helper()
 		if _, err := chromedp.Run(o.ctx, chromedp.Evaluate[bool](script+"; true")); err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 	}
 	later(`{ const soon = setTimeout; late = []; setTimeout = (act, ms) => (ms == 10e3 ? late.push(act) : soon(act, ms)) }`)

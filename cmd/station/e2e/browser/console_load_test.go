@@ -113,12 +113,12 @@ func (o operator) trace() (end func() time.Duration) {
 	categories := []string{"toplevel", "devtools.timeline", "disabled-by-default-devtools.timeline"}
 	params := tracing.StartParams{TraceConfig: &tracing.TraceConfig{IncludedCategories: categories}}
 	if _, err := chromedp.Call(o.ctx, tracing.Start, params); err != nil {
-		o.t.Fatal(err)
+		commandFailed(o.t, err)
 	}
 	return func() time.Duration {
 		o.t.Helper()
 		if _, err := chromedp.Call(o.ctx, tracing.End, cdp.Empty{}); err != nil {
-			o.t.Fatal(err)
+			commandFailed(o.t, err)
 		}
 		<-complete
 		mu.Lock()

@@ -42,7 +42,7 @@ function GET() return "<!doctype html><h1>Evil</h1>", 200, "text/html" end`,
 }
 
 // launchOwnName starts a station that serves its own host name over HTTPS, and a browser that resolves every host name to that station.
-func launchOwnName(t *testing.T) (*stationtest.HTTPSStation, operator) {
+func launchOwnName(t *testing.T, options ...chromedp.ExecAllocatorOption) (*stationtest.HTTPSStation, operator) {
 	t.Helper()
 	work := t.TempDir()
 	if err := os.Mkdir(filepath.Join(work, "scripts"), 0o700); err != nil {
@@ -56,7 +56,8 @@ func launchOwnName(t *testing.T) (*stationtest.HTTPSStation, operator) {
 	s := stationtest.LaunchHTTPS(t, work, `domain = "station.example.test"`, "*.example.test")
 	s.Fetch(http.MethodPost, "/objects/shop", nil, http.StatusNoContent)
 	s.Fetch(http.MethodPost, "/objects/bank", nil, http.StatusNoContent)
-	return s, newOperator(t, ownName, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP * "+s.Addr))
+	options = append(options, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP * "+s.Addr))
+	return s, newOperator(t, ownName, options...)
 }
 
 // createToken creates a token as the local operator and returns its secret.
@@ -83,7 +84,7 @@ func evaluate[T any](o operator, expression string) T {
 	o.t.Helper()
 	result, err := chromedp.Run(o.ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
-		o.t.Fatal(err)
+		commandFailed(o.t, err)
 	}
 	return result
 }
@@ -386,7 +387,7 @@ const siblingScript = `(async (at, token) => {
 // Browsers send the console's cookie with that page's requests, despite SameSite=Strict.
 func TestConsoleSiblingSubdomain(t *testing.T) {
 	t.Parallel()
-	s, o := launchOwnName(t)
+	s, o := launchOwnName(t, completeChromium(t))
 	o.open("login")
 	o.logIn("ada", createToken(t, s, "ada", "admin", ""))
 

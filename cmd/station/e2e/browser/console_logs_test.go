@@ -31,7 +31,7 @@ func (o operator) logRows() []string {
 	const rows = `[...document.querySelectorAll("main li:not(.day)")].map(e => e.innerText.replace(/\s+/g, " "))`
 	content, err := chromedp.Run(o.ctx, chromedp.Evaluate[[]string](rows))
 	if err != nil {
-		o.t.Fatal(err)
+		commandFailed(o.t, err)
 	}
 	return content
 }

@@ -6,8 +6,8 @@ import "testing"
 
 // TestConsoleShowsEmail checks that a dry run shows an email's hidden recipients, headers and attachments.
 func TestConsoleShowsEmail(t *testing.T) {
-	t.Setenv("STATION_SMTP", "smtp://127.0.0.1:1") // a dry run does not connect
-	t.Setenv("STATION_MAIL_FROM", "shop@example.com")
+	t.Parallel()
+	env := []string{"STATION_SMTP=smtp://127.0.0.1:1", "STATION_MAIL_FROM=shop@example.com"} // a dry run does not connect
 	s := launchSites(t, map[string]string{"shop": `
 		function GET()
 		  files.put("7.pdf", "Invoice")
@@ -15,7 +15,7 @@ func TestConsoleShowsEmail(t *testing.T) {
 		    bcc = "books@example.com", subject = "Invoice", headers = { ["X-Order"] = 7 },
 		    attachments = { { file = "7.pdf" }, { filename = "terms.bin", type = "a/b", content = "\255" } },
 		  })
-		end`})
+		end`}, env...)
 	o := newOperator(t, s.URL)
 	o.open("o/shop")
 	o.press("Try it")

@@ -67,7 +67,7 @@ func TestConsoleShowsMarkup(t *testing.T) {
 
 	o := newOperator(t, s.URL)
 	if _, err := chromedp.Call(o.ctx, network.SetCacheDisabled, network.SetCacheDisabledParams{CacheDisabled: true}); err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	for _, page := range []struct{ at, says string }{
 		{"", "broken"},

@@ -21,7 +21,7 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 		route("GET /dot", function()
 		  return crypto.base64_decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7"), 200, "image/gif"
 		end)`})
-	o := newOperator(t, s.URL)
+	o := newOperator(t, s.URL, completeChromium(t))
 	o.open("o/avatars")
 	o.press("Try it")
 	o.waitForFocus("Try Ctrl ↵")

@@ -47,7 +47,7 @@ func TestConsoleQueries(t *testing.T) {
 	o.waitForText("1–100 of 151 rows")
 	address, err := chromedp.Run(o.ctx, chromedp.Location())
 	if err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	o.visitor.open(address)
 	o.waitForRow("101 tea – 101")

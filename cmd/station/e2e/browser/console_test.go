@@ -150,7 +150,7 @@ func (o operator) write(name, text string) string {
 	o.sendKeysUntil(name, fmt.Sprintf(focusByName, strconv.Quote(name)), "beforeinput", func() {
 		o.keys("a", chromedp.ModifierCtrl)
 		if _, err := chromedp.Call(o.ctx, input.InsertText, input.InsertTextParams{Text: text}); err != nil {
-			o.t.Fatal(err)
+			commandFailed(o.t, err)
 		}
 	})
 	return name

@@ -13,6 +13,7 @@ import (
 
 // TestDocsInBrowser reads and searches the documentation with the keyboard, and checks the accessibility of each kind of page.
 func TestDocsInBrowser(t *testing.T) {
+	t.Parallel()
 	v := newVisitor(t)
 	s := stationtest.LaunchIn(t, t.TempDir())
 	v.open(s.URL + "/console/account") // on a phone, this page has the link
@@ -41,7 +42,7 @@ func TestDocsInBrowser(t *testing.T) {
 	// Code blocks must not be cut off when the page is printed.
 	v.open(s.URL + "/console/docs/recipes/webhook")
 	if _, err := chromedp.Call(v.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Media: "print"}); err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	const clipped = `[...document.querySelectorAll("pre")].filter(pre => pre.scrollWidth > pre.clientWidth).length`
 	if n, err := chromedp.Run(v.ctx, chromedp.Evaluate[int](clipped)); err != nil || n != 0 {
@@ -52,6 +53,7 @@ func TestDocsInBrowser(t *testing.T) {
 
 // TestDocsHighlighting checks on every page that the code is highlighted without being changed, and that nothing overflows on a phone.
 func TestDocsHighlighting(t *testing.T) {
+	t.Parallel()
 	v := newVisitor(t)
 	s := stationtest.LaunchIn(t, t.TempDir())
 	for _, page := range stationtest.Pages(t, "docs") {
@@ -66,7 +68,7 @@ func TestDocsHighlighting(t *testing.T) {
 			Plain: document.querySelectorAll("code.language-lua:not(:has(span))").length,
 		})`))
 		if err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 		if got.Width > 390 {
 			t.Errorf("%s is %d pixels wide on a screen of 390", page.Path, got.Width)

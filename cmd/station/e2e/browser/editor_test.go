@@ -15,6 +15,7 @@ import (
 
 // TestEditorInBrowser edits the news site as its owners would.
 func TestEditorInBrowser(t *testing.T) {
+	t.Parallel()
 	s := stationtest.LaunchRecipes(t)
 	site := stationtest.SiteURL("bakery", s.PublicURL)
 	ann, bob := newOwner(t, s, "bakery", "ann"), newOwner(t, s, "bakery", "bob")
@@ -84,6 +85,7 @@ func TestEditorInBrowser(t *testing.T) {
 
 // TestBlogInBrowser writes a post with the example in the editor's reference.
 func TestBlogInBrowser(t *testing.T) {
+	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
 	for _, b := range stationtest.CodeBlocks(t, "docs/reference/lua/admin.md") {
 		stationtest.WriteBlock(t, scripts, b)
@@ -134,7 +136,7 @@ func TestBlogInBrowser(t *testing.T) {
 func newOwner(t *testing.T, s *stationtest.Station, object, name string) visitor {
 	t.Helper()
 	stationtest.AddMember(t, stationtest.LoopbackClient(), s, object, name+"&role=admin")
-	v := newVisitor(t)
+	v := newVisitor(t, completeChromium(t))
 	v.open(stationtest.SiteURL(object, s.PublicURL) + "/admin")
 	v.fill("Name", name)
 	v.fill("Password", "correct horse\r")

@@ -145,7 +145,7 @@ func TestEventsClient(t *testing.T) {
 
 	bringToFront := func(tab context.Context) {
 		if _, err := chromedp.Call(tab, page.BringToFront, cdp.Empty{}); err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 	}
 	bringToFront(newTab(t, ctx, chromedp.Evaluate[chromedp.Void](`void open("about:blank")`)))

@@ -148,7 +148,7 @@ func (v visitor) scanSeed(account string) string {
 	v.t.Helper()
 	picture, err := chromedp.Run(v.ctx, chromedp.CaptureScreenshot())
 	if err != nil {
-		v.t.Fatal(err)
+		commandFailed(v.t, err)
 	}
 	file := filepath.Join(v.t.TempDir(), "screen.png")
 	if err := stationtest.WriteNew(file, string(picture)); err != nil {
@@ -216,7 +216,7 @@ func (v visitor) textOf(selector string) string {
 	v.t.Helper()
 	text, err := chromedp.Run(v.ctx, chromedp.Evaluate[string](fmt.Sprintf("document.querySelector(%q).textContent", selector)))
 	if err != nil {
-		v.t.Fatal(err)
+		commandFailed(v.t, err)
 	}
 	return text
 }

@@ -66,7 +66,7 @@ func useMembers(v visitor, own, public string) {
 	const doubleClick = `[1, 2].forEach(detail => setTimeout(() => document.querySelector("button")
 		.dispatchEvent(new MouseEvent("click", { detail, cancelable: true })), 10 * detail))`
 	if _, err := chromedp.Run(v.ctx, chromedp.Evaluate[any](doubleClick)); err != nil {
-		v.t.Fatal(err)
+		commandFailed(v.t, err)
 	}
 	v.waitForText("Hello, Ada!")
 	v.open(public + "/login/accounts")
@@ -133,6 +133,7 @@ func useClub(v visitor, own, public string) {
 
 // TestMembersStayLoggedIn checks that a session survives a browser restart, and that a login returns to the requested page.
 func TestMembersStayLoggedIn(t *testing.T) {
+	t.Parallel()
 	s, profile := stationtest.LaunchRecipes(t), chromedp.UserDataDir(t.TempDir())
 	public := stationtest.SiteURL("members", s.PublicURL)
 	stationtest.AddMember(t, stationtest.LoopbackClient(), s, "members", "ada")

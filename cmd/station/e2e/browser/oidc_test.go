@@ -29,11 +29,15 @@ const server = createServer().listen(0, "127.0.0.1", () => {
 })
 process.stdin.resume().on("end", () => process.exit())`
 
+// ssoSecret is an environment variable of both the provider and the station.
+const ssoSecret = "SSO_SECRET=a-client-secret-for-tests"
+
 // startProvider starts the npm package oidc-provider and returns its issuer.
 func startProvider(t *testing.T) string {
 	t.Helper()
 	node := exec.CommandContext(t.Context(), testenv.Program(t, "node"), "--input-type=module", "-e", providerScript)
 	node.Dir, node.Stderr = npmInstall(t, "oidc-provider@8.8.1"), os.Stderr
+	node.Env = append(os.Environ(), ssoSecret)
 	if _, err := node.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
@@ -56,12 +60,13 @@ func startProvider(t *testing.T) string {
 
 // TestTenantsLogInThroughProvider logs in to two tenants of the SaaS recipe, which share one callback URL.
 func TestTenantsLogInThroughProvider(t *testing.T) {
-	t.Setenv("SSO_SECRET", "a-client-secret-for-tests")
-	t.Setenv("SSO_ISSUER", startProvider(t))
-	t.Setenv("SSO_CLIENT_ID", "teams")
-	t.Setenv("SSO_RELAY", "http://teams.localhost")
-	t.Setenv("LOGIN_RELAY_SECRET", "a-relay-secret-of-at-least-32-bytes")
-	s := stationtest.LaunchRecipes(t)
+	t.Parallel()
+	s := stationtest.LaunchRecipes(t,
+		ssoSecret,
+		"SSO_ISSUER="+startProvider(t),
+		"SSO_CLIENT_ID=teams",
+		"SSO_RELAY=http://teams.localhost",
+		"LOGIN_RELAY_SECRET=a-relay-secret-of-at-least-32-bytes")
 	c := stationtest.LoopbackClient()
 	for _, team := range []string{"acme", "globex"} {
 		stationtest.Send(t, c, "POST", stationtest.SiteURL("teams", s.URL), "name=ada@x.org&password=correct+horse&team="+team, nil)

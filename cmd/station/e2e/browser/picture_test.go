@@ -55,7 +55,7 @@ func TestPicture(t *testing.T) {
 	params := page.CaptureScreenshotParams{Format: page.CaptureScreenshotFormatWebp, Quality: new(int64(80))}
 	shot, err := chromedp.Call(o.ctx, page.CaptureScreenshot, params)
 	if err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	//nolint:gosec // same mode as the other files in the checkout
 	if err := os.WriteFile(filepath.Join(stationtest.Root, file), shot.Data, 0o644); err != nil {

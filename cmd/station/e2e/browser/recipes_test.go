@@ -19,6 +19,7 @@ import (
 // TestRecipesInBrowser uses each website in docs/recipes, both as a visitor and as the operator, on a phone-sized screen with only the
 // keyboard. It also checks the accessibility of each site's pages.
 func TestRecipesInBrowser(t *testing.T) {
+	t.Parallel()
 	v := newVisitor(t)
 	s := stationtest.LaunchRecipes(t)
 	for _, recipe := range []struct {
@@ -139,7 +140,7 @@ func useLivePage(v visitor, own, public string) {
 	runScripts := func(enabled bool) {
 		params := emulation.SetScriptExecutionDisabledParams{Value: !enabled}
 		if _, err := chromedp.Call(v.ctx, emulation.SetScriptExecutionDisabled, params); err != nil {
-			v.t.Fatal(err)
+			commandFailed(v.t, err)
 		}
 	}
 	runScripts(false)

@@ -119,7 +119,7 @@ func (a *requestRecorder) sendWithoutLeaving(
 	do(t, ctx, navigate(page))
 	ways, err := chromedp.Run(ctx, chromedp.Evaluate[struct{ Stay, Leave []string }](waysScript))
 	if err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	a.mu.Lock()
 	a.requests = nil
@@ -130,7 +130,7 @@ func (a *requestRecorder) sendWithoutLeaving(
 	}
 	read, err := chromedp.Run(ctx, chromedp.Evaluate[[]string](fmt.Sprintf("ways.stay(%s)", all), chromedp.EvalAwaitPromise, byUser))
 	if err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	if readable == "" && len(read) > 0 || !strings.Contains(strings.Join(read, ""), readable) {
 		t.Errorf("the page could read %q", read)
@@ -196,7 +196,7 @@ func closeTabs(t *testing.T, ctx context.Context) {
 	testenv.Until(t, "the other tabs are closed", func() bool {
 		all, err := chromedp.Targets(ctx)
 		if err != nil {
-			t.Fatal(err)
+			commandFailed(t, err)
 		}
 		open := 0
 		for _, tab := range all {

@@ -134,7 +134,7 @@ end)
 func TestOperatorInBrowser(t *testing.T) {
 	t.Parallel()
 	s := launchSites(t, map[string]string{"desk": desk})
-	site, o := stationtest.SiteURL("desk", s.URL), newOperator(t, s.URL)
+	site, o := stationtest.SiteURL("desk", s.URL), newOperator(t, s.URL, completeChromium(t))
 
 	o.open("o/desk")
 	ctx := o.pressForNewTab("Open")
@@ -183,10 +183,10 @@ func checkBrowserFeatures(t *testing.T, ctx context.Context) {
 
 	click := chromedp.Evaluate[chromedp.Void]("setTimeout(() => document.querySelector('#ask').click())")
 	if _, err := chromedp.Run(ctx, chromedp.WaitEvent(page.JavascriptDialogOpening, nil, click)); err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	if _, err := chromedp.Call(ctx, page.HandleJavaScriptDialog, page.HandleJavaScriptDialogParams{Accept: true}); err != nil {
-		t.Fatal(err)
+		commandFailed(t, err)
 	}
 	waitForElementText(t, ctx, "title", "sure")
 
@@ -217,7 +217,7 @@ func waitForFile(t *testing.T, path, want string) {
 }
 
 // launchSites starts a station with a public listener and the given scripts, keyed by name.
-func launchSites(t *testing.T, scripts map[string]string) *stationtest.Station {
+func launchSites(t *testing.T, scripts map[string]string, env ...string) *stationtest.Station {
 	t.Helper()
 	work := t.TempDir()
 	for name, text := range scripts {
@@ -237,5 +237,5 @@ func launchSites(t *testing.T, scripts map[string]string) *stationtest.Station {
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), visitors); err != nil {
 		t.Fatal(err)
 	}
-	return stationtest.LaunchIn(t, work)
+	return stationtest.LaunchIn(t, work, env...)
 }

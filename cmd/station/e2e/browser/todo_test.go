@@ -35,7 +35,7 @@ func TestTodoApp(t *testing.T) {
 
 	t.Run("OpenAPI", func(t *testing.T) { checkOpenAPI(t, web, local) })
 	t.Run("type errors", func(t *testing.T) { checkTypeErrors(t, web) })
-	t.Run("development", func(t *testing.T) { useTodoApp(newVisitor(t), local, startVite(t, web)) })
+	t.Run("development", func(t *testing.T) { useTodoApp(newVisitor(t, completeChromium(t)), local, startVite(t, web)) })
 	t.Run("deployed", func(t *testing.T) {
 		server := launchSites(t, map[string]string{"other": "function GET() end"})
 		for _, b := range stationtest.CodeBlocks(t, todoRecipe) {
@@ -43,7 +43,7 @@ func TestTodoApp(t *testing.T) {
 				stationtest.Shell(t, project, server.URL, "set -e\n"+withStation(b.Text, server.URL))
 			}
 		}
-		useTodoApp(newVisitor(t), server, stationtest.SiteURL("todo", server.PublicURL))
+		useTodoApp(newVisitor(t, completeChromium(t)), server, stationtest.SiteURL("todo", server.PublicURL))
 	})
 }
 
@@ -185,7 +185,7 @@ func useTodoApp(v visitor, s *stationtest.Station, site string) {
 	second.waitForText("There is nothing here.")
 	do(v.t, second.ctx, chromedp.Evaluate[chromedp.Void]("void (window.neverReloaded = true)"))
 	if _, err := chromedp.Call(v.ctx, page.BringToFront, cdp.Empty{}); err != nil {
-		v.t.Fatal(err)
+		commandFailed(v.t, err)
 	}
 
 	v.fill("New item", " \r")

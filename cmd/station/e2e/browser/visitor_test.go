@@ -4,6 +4,7 @@ package browser_test
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,7 +30,8 @@ type visitor struct {
 func newVisitor(t *testing.T, more ...chromedp.ExecAllocatorOption) visitor {
 	t.Helper()
 	axe := axeCore(t)
-	ctx := browser(t, append(more, chromedp.Flag("enable-blink-features", "ComputedAccessibilityInfo"))...) // element.computedName
+	more = append(more, chromedp.Flag("enable-blink-features", "ComputedAccessibilityInfo")) // element.computedName
+	ctx := startBrowser(t, more...)
 	do(t, ctx, phone)
 	return visitor{t, ctx, axe}
 }
@@ -79,7 +81,7 @@ func (v visitor) find(name string) {
 			return element.computedName
 		})()`))
 		if err != nil {
-			v.t.Fatal(err)
+			commandFailed(v.t, err)
 		}
 		if focused == name {
 			return
@@ -122,15 +124,23 @@ func (v visitor) waitForText(text string) {
 	}
 }
 
-// runAxe returns the page's accessibility violations.
-const runAxe = `axe.run({ runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"] })
+// axeRules selects the rules for each color scheme. A scheme changes only colors, so the other rules run once for each width.
+var axeRules = map[string]string{
+	"light": `["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]`,
+	"dark":  `["color-contrast", "link-in-text-block"]`,
+}
+
+// runAxe returns the page's accessibility violations. Without resultTypes, axe would also describe every element that passes.
+const runAxe = `axe.run({ runOnly: %s, resultTypes: ["violations"] })
 	.then(found => found.violations.map(v => v.help + ": " + v.nodes.map(n => n.html + " " + n.failureSummary).join("\n")))`
 
 // checkAccessibility runs axe-core on the page at phone and desktop widths, in light and dark mode. It also checks that the page is
 // no wider than the screen.
 func (v visitor) checkAccessibility() {
 	v.t.Helper()
-	do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void](v.axe))
+	if loaded, err := chromedp.Run(v.ctx, chromedp.Evaluate[bool](`"axe" in window`)); err != nil || !loaded {
+		do(v.t, v.ctx, chromedp.Evaluate[chromedp.Void](v.axe))
+	}
 	for _, width := range []int64{1100, 390} { // the phone width comes last, because the test continues at that width
 		screen := phone
 		if width > 390 {
@@ -144,11 +154,11 @@ func (v visitor) checkAccessibility() {
 					{Name: "prefers-reduced-motion", Value: "reduce"}, // avoids measuring colors in mid-transition
 				},
 			}); err != nil {
-				v.t.Fatal(err)
+				commandFailed(v.t, err)
 			}
-			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](runAxe, chromedp.EvalAwaitPromise))
+			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](fmt.Sprintf(runAxe, axeRules[scheme]), chromedp.EvalAwaitPromise))
 			if err != nil {
-				v.t.Fatal(err)
+				commandFailed(v.t, err)
 			}
 			for _, fault := range faults {
 				v.t.Errorf("%d pixels wide, %s: %s", width, scheme, fault)

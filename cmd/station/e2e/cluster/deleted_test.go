@@ -42,11 +42,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, re
 	call := func(names ...string) {
 		t.Helper()
 		for _, name := range names {
-			var a stationtest.Result
-			testenv.Until(t, "a call completes", func() bool {
-				a = c.Request(http.MethodPost, restorer, "/objects/"+object+"?call="+name, "")
-				return !a.Retryable()
-			})
+			a := c.Retry(t, http.MethodPost, restorer, "/objects/"+object+"?call="+name, "")
 			if a.Status != http.StatusOK {
 				t.Fatalf("call %s: %d %s", name, a.Status, a.Body)
 			}

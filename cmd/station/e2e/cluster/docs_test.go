@@ -18,6 +18,7 @@ import (
 
 // TestClusterPage follows the cluster guides with three machines. One loses its disk, one is removed, and one fails permanently.
 func TestClusterPage(t *testing.T) {
+	t.Parallel()
 	p := openClusterPage(t)
 	one := machine(t)
 	out := p.run(one, "station cluster init")

@@ -13,6 +13,7 @@ import (
 
 // TestGuardAcrossHomes checks that a guarded socket never outlives the site's home, which alone would see a logout.
 func TestGuardAcrossHomes(t *testing.T) {
+	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	first, second, third := c.Members[0], c.Members[1], c.Members[2]
 	c.SaveSource(t, first, "desk", stationtest.GuardedInstance+`
@@ -66,6 +67,7 @@ func checkStreamedResponse(t *testing.T, site, desk string) {
 
 // TestCachedResponseAfterMove checks that a station does not use the responses that it cached before another home changed the object.
 func TestCachedResponseAfterMove(t *testing.T) {
+	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	c.SaveSource(t, c.Members[0], "score", `function GET() return state.get("n", 0) end
 		function POST() return "up" end
@@ -82,6 +84,7 @@ func TestCachedResponseAfterMove(t *testing.T) {
 
 // TestWatchAcrossHomes checks that a watched route can call an object on another station, but cannot make it write.
 func TestWatchAcrossHomes(t *testing.T) {
+	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	first, second := c.Members[0], c.Members[1]
 	c.SaveSource(t, first, "far", `function GET(r) return r.writes and state.incr("n") or fail(404, "missing", "Not here.") end

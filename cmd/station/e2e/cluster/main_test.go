@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package cluster_test tests clusters of real station processes.
 package cluster_test
 
@@ -7,4 +9,4 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-func TestMain(m *testing.M) { stationtest.Main(m) }
+func TestMain(m *testing.M) { stationtest.MainWithDefaultLimits(m) }

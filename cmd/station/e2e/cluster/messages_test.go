@@ -59,9 +59,7 @@ function measure(text) state.incr("bytes", #text + 2) end
 function GET() return { count = state.get("bytes", 0) } end`)
 		c.Move(t, name, c.Members[i])
 	}
-	testenv.Until(t, "the sender accepts a call", func() bool {
-		return !c.Request(http.MethodPost, c.Members[0], "/objects/sender", "").Retryable()
-	})
+	c.Retry(t, http.MethodPost, c.Members[0], "/objects/sender", "")
 	testenv.Until(t, "the queue is empty", func() bool {
 		return strings.Contains(c.Request(http.MethodGet, c.Members[0], "/api/objects/sender/jobs", "").Body, `"jobs":[]`)
 	})

@@ -116,3 +116,31 @@ func TestGuardAwayFromHome(t *testing.T) {
 	post(rollback, `{"version_id":1}`, "past_migration")
 	post("/api/deployments/plan", `{"files":{"shop.lua":"function GET() end"}}`, `"past_migrations":["m"],"orphaned_jobs":{"remind":1}`)
 }
+
+// TestMigrationWhileHomeIsAway checks that a deployment that cannot save its data during a restart is refused as
+// temporary, and succeeds afterward.
+func TestMigrationWhileHomeIsAway(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 2, "STATION_TAKEOVER_SECONDS=3600")
+	leader, home := c.Members[0], c.Members[1]
+	c.AwaitServing(t, home, c.CreateCounterAt(t, home, "counter"))
+	c.AwaitEqual(t, "counter")
+	const script = stationtest.CounterScript + `
+		object.history = false
+		object.migrations = { "reset" }
+		function reset() state.set("count", 0) end`
+	release := fmt.Sprintf(`{"force":true,"files":{"counter.lua":%q}}`, script)
+
+	home.Kill()
+	r := c.Request(http.MethodPost, leader, "/api/deployments", release)
+	temporary := r.Status == http.StatusServiceUnavailable && strings.Contains(r.Body, "could not be saved")
+	if !temporary || strings.Contains(r.Body, "discard") {
+		t.Fatalf("without the home: got %d %s, want 503 and no advice to discard data", r.Status, r.Body)
+	}
+
+	c.Start(t, home)
+	r = c.Retry(t, http.MethodPost, leader, "/api/deployments", release)
+	if !strings.Contains(r.Body, "Saved counter first") {
+		t.Errorf("after the restart: got %d %s, want a deployment that saves the data", r.Status, r.Body)
+	}
+}

@@ -152,11 +152,7 @@ func TestFounderKilledAtFirstStart(t *testing.T) {
 
 	c := &stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Members: []*stationtest.Member{founder}}
 	c.Start(t, founder)
-	var listed stationtest.Result
-	testenv.Until(t, "the tokens are listed", func() bool {
-		listed = c.Request(http.MethodGet, founder, "/api/tokens", "")
-		return !listed.Retryable()
-	})
+	listed := c.Retry(t, http.MethodGet, founder, "/api/tokens", "")
 	if !strings.Contains(listed.Body, `"ann"`) {
 		t.Errorf("got the tokens %s, want the founder's token", listed.Body)
 	}

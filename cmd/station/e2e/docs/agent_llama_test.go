@@ -54,8 +54,7 @@ func startLlama(t *testing.T) (address string, responses *stationtest.LockedBuff
 // TestAgentWithLlama checks that the agent recipe stores exactly the text that a real model server streams.
 func TestAgentWithLlama(t *testing.T) {
 	address, responses := startLlama(t)
-	t.Setenv("MODEL_URL", address+"/v1")
-	s := stationtest.LaunchRecipes(t)
+	s := stationtest.LaunchRecipes(t, "MODEL_URL="+address+"/v1")
 	var stored, sent string
 	for _, answer := range []string{"message:000002", "message:000004"} { // the second request includes the first answer
 		s.Fetch(http.MethodPost, "/objects/conversation:a?text=Hello", nil, http.StatusAccepted)

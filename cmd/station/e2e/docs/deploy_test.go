@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package docs_test
 
 import (
@@ -24,6 +26,7 @@ function POST(_, call) call.cookies.session = "secret" end
 
 // TestDeployHome checks that a site on a local network can use the machine's IP address as its host name.
 func TestDeployHome(t *testing.T) {
+	t.Parallel()
 	s := launchDeployed(t, "0.0.0.0:8080")
 	saveSite(s, "192.168.1.20")
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -90,6 +93,7 @@ func TestDeployUnit(t *testing.T) {
 // TestDeployBackup backs up a station under load and restores the backup in another folder. It checks that the backup contains no
 // partially applied call, and that jobs stay stopped until they are resumed.
 func TestDeployBackup(t *testing.T) {
+	t.Parallel()
 	work, restored := t.TempDir(), t.TempDir()
 	for file, text := range map[string]string{
 		filepath.Join(work, "station.hcl"): "",

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -50,6 +49,7 @@ var selfContained = []string{
 //   - A block without a language is a diagram.
 //   - A txt block holds a recipe's next steps, which TestInitRecipes follows.
 func TestDocs(t *testing.T) {
+	t.Parallel()
 	testenv.Program(t, "curl")
 	for _, path := range selfContained {
 		for _, page := range stationtest.Pages(t, path) {
@@ -64,9 +64,10 @@ func TestDocs(t *testing.T) {
 }
 
 func runExamples(t *testing.T, blocks []stationtest.CodeBlock) {
+	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
-	stationtest.SetSecrets(t)
-	setMailServer(t)
+	_, env := startMailServer(t)
+	env = append(env, stationtest.RecipeSecrets()...)
 	if err := os.MkdirAll(filepath.Join(work, "dist", "assets"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +115,7 @@ func runExamples(t *testing.T, blocks []stationtest.CodeBlock) {
 			t.Errorf("no command calls the object %s", name)
 		}
 	}
-	s := stationtest.LaunchIn(t, work)
+	s := stationtest.LaunchIn(t, work, env...)
 	for _, i := range snippets {
 		checkSnippet(t, s, i)
 	}
@@ -218,11 +219,7 @@ func isOutput(b stationtest.CodeBlock) bool {
 func runCommand(t *testing.T, s *stationtest.Station, work, line string) string {
 	t.Helper()
 	line = strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):])
-	out := stationtest.Shell(t, work, s.URL, line)
-	deadline := time.Now().Add(stationtest.Patience)
-	for strings.Contains(out, `"code":"time_limit"`) && time.Now().Before(deadline) {
-		out = stationtest.Shell(t, work, s.URL, line)
-	}
+	out := stationtest.Shell(t, work, s.URL, line, s.Cmd.Env...)
 	for seconds := 2; out == "" && strings.Contains(line, "timeout 1 "); seconds *= 2 {
 		out = stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, "timeout 1 ", fmt.Sprintf("timeout %d ", seconds)))
 	}

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package docs_test
 
 import (
@@ -40,8 +42,8 @@ func TestDeployMail(t *testing.T) {
 	}
 }
 
-// setMailServer starts an SMTP server and points the test's stations at it.
-func setMailServer(t *testing.T) *stationtest.MailServer {
+// startMailServer starts an SMTP server and also returns the environment variables that make a station use it.
+func startMailServer(t *testing.T) (s *stationtest.MailServer, env []string) {
 	t.Helper()
 	s, err := stationtest.StartMailServer(t.TempDir(), 0)
 	if err != nil {
@@ -52,7 +54,5 @@ func setMailServer(t *testing.T) *stationtest.MailServer {
 			t.Error(err)
 		}
 	})
-	t.Setenv("STATION_SMTP", s.URL)
-	t.Setenv("STATION_MAIL_FROM", "Shop <shop@example.com>")
-	return s
+	return s, []string{"STATION_SMTP=" + s.URL, "STATION_MAIL_FROM=Shop <shop@example.com>"}
 }

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package docs_test runs the examples in the Markdown documents and compares the references with the code.
 package docs_test
 

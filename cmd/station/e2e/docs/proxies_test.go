@@ -26,6 +26,7 @@ import (
 
 // TestDeployNginx checks that a site works behind nginx with the documented configuration.
 func TestDeployNginx(t *testing.T) {
+	t.Parallel()
 	s := launchDeployed(t, "127.0.0.1:8080")
 	certificate, trusted := testCertificate(t, t.TempDir())
 	c := stationtest.ThroughNginx(t, nginxConfig(s, certificate))
@@ -51,6 +52,7 @@ func nginxConfig(s *stationtest.Station, certificate string) string {
 
 // TestDeployNginxOtherSite checks that the documented nginx configuration exposes only the site that it names.
 func TestDeployNginxOtherSite(t *testing.T) {
+	t.Parallel()
 	s := launchDeployed(t, "127.0.0.1:8080")
 	saveSite(s, "192.168.1.20") // a site meant only for the local network
 	certificate, trusted := testCertificate(t, t.TempDir())
@@ -73,6 +75,7 @@ func TestDeployNginxOtherSite(t *testing.T) {
 
 // TestDeployCaddy checks that a site works behind Caddy with the documented Caddyfile.
 func TestDeployCaddy(t *testing.T) {
+	t.Parallel()
 	testenv.Program(t, "caddy")
 	stationtest.RequireOtherAddress(t)
 	s := launchDeployed(t, "127.0.0.1:8080")

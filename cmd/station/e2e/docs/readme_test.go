@@ -16,51 +16,9 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestReadme checks the README's two opening commands and runs its example and terminal session. TestServe runs the first command,
-// and CI runs the second.
-func TestReadme(t *testing.T) {
-	testenv.Program(t, "curl")
-	readme, err := os.ReadFile(filepath.Join(stationtest.Root, "README.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := stationtest.ParseCodeBlocks(string(readme))
-	if len(blocks) < 2 {
-		t.Fatalf("got %d code blocks, want the opening commands and an example", len(blocks))
-	}
-	if got, want := blocks[0].Text, "go run ./cmd/station serve\ngo test ./...\n"; got != want {
-		t.Fatalf("got opening commands %q, want %q", got, want)
-	}
-	work, scripts := stationtest.WorkDir(t)
-	s := stationtest.LaunchIn(t, work)
-	if err := stationtest.WriteNew(filepath.Join(scripts, "guestbook.lua"), blocks[1].Text); err != nil {
-		t.Fatal(err)
-	}
-	waitForScript(t, s, "guestbook")
-	isExtension := func(b stationtest.CodeBlock) bool { return b.Language == "go" } // see TestExtensionGuide
-	checkCommands(t, s, work, splitSessions(slices.DeleteFunc(blocks[2:], isExtension)))
-	s.Shutdown()
-}
-
-// splitSessions replaces each console block with a sh block and a text block for each of its commands, which start with "$ ".
-func splitSessions(blocks []stationtest.CodeBlock) []stationtest.CodeBlock {
-	var split []stationtest.CodeBlock
-	for _, b := range blocks {
-		if b.Language != "console" {
-			split = append(split, b)
-			continue
-		}
-		for step := range strings.SplitSeq(strings.TrimPrefix(b.Text, "$ "), "\n$ ") {
-			command, output, _ := strings.Cut(step, "\n")
-			split = append(split, stationtest.CodeBlock{Language: "sh", Text: command})
-			split = append(split, stationtest.CodeBlock{Language: "text", Text: output})
-		}
-	}
-	return split
-}
-
 // TestTour follows the installation guide and then the tour, as a new user would.
 func TestTour(t *testing.T) {
+	t.Parallel()
 	testenv.Program(t, "curl")
 	got := stationtest.CodeBlocks(t, "docs/start/install.md")
 	want := []stationtest.CodeBlock{

@@ -15,7 +15,6 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // checkBooking checks that exactly one of 20 concurrent visitors gets a slot, and that only staff can see or cancel the booking.
@@ -82,12 +81,7 @@ func (v inventory) upload(text string) stationtest.Response {
 		v.t.Fatal(err)
 	}
 	header := map[string]string{"Cookie": v.cookie, "Content-Type": form.FormDataContentType()}
-	var r stationtest.Response
-	testenv.Until(v.t, "the import finishes within the time limit", func() bool {
-		r = stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", v.site+"/items.csv", body.String(), header)
-		return r.Status != http.StatusGatewayTimeout // a call that times out is rolled back
-	})
-	return r
+	return stationtest.Send(v.t, stationtest.LoopbackClient(), "POST", v.site+"/items.csv", body.String(), header)
 }
 
 var (

@@ -16,6 +16,7 @@ import (
 // TestInitRecipes runs the command that opens each recipe's page in an empty folder, and follows the steps that it prints.
 // TestTodoApp covers the steps that need npm.
 func TestInitRecipes(t *testing.T) {
+	t.Parallel()
 	for _, page := range stationtest.Pages(t, "docs/recipes") {
 		name := path.Base(page.Path)
 		if name == "recipes" {

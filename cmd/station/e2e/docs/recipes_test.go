@@ -23,14 +23,14 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRecipes exercises the objects in docs/recipes over HTTP. TestDocs runs the documented commands, and TestRecipesInBrowser
 // tests the pages in a browser.
 func TestRecipes(t *testing.T) {
-	mailServer := setMailServer(t)
-	s := stationtest.LaunchRecipes(t)
+	t.Parallel()
+	mailServer, env := startMailServer(t)
+	s := stationtest.LaunchRecipes(t, env...)
 	t.Run("script tests", func(t *testing.T) { checkScriptTests(t, s) })
 	t.Run("operator routes", func(t *testing.T) { checkOperatorRoutes(t, s) })
 	t.Run("links", func(t *testing.T) { checkLinks(t, s) })
@@ -55,11 +55,7 @@ func checkScriptTests(t *testing.T, s *stationtest.Station) {
 		if name == nil || !strings.Contains(b.Text, "function test_") {
 			continue
 		}
-		var r stationtest.Response
-		testenv.Until(t, "the tests finish within the time limit", func() bool { // some hash many passwords
-			r = stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil)
-			return !strings.Contains(r.Body, `"time_limit"`)
-		})
+		r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil)
 		if r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
 			t.Errorf("the tests of %s failed: %s", name[1], r)
 		}

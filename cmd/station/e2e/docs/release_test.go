@@ -28,6 +28,7 @@ func TestWorkflows(t *testing.T) {
 
 // TestRelease builds a release, checks its files, and runs the tour from the unpacked archive without a Go toolchain.
 func TestRelease(t *testing.T) {
+	t.Parallel()
 	if binary := os.Getenv(stationtest.BinaryVariable); binary != "" { // the child process
 		work := filepath.Join(t.TempDir(), "tour")
 		mustRun(t, exec.Command(binary, "init", work))

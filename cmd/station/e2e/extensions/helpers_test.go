@@ -73,11 +73,7 @@ func startCluster(t *testing.T, settings string, flags func(*stationtest.Member)
 // post sends a request to the first station, and repeats it while the object is unavailable.
 func (c *cluster) post(path string) output {
 	c.T.Helper()
-	var response stationtest.Result
-	testenv.Until(c.T, "the cluster serves "+path, func() bool {
-		response = c.Request("POST", c.Members[0], "/objects/"+path, "")
-		return !response.Retryable()
-	})
+	response := c.Retry(c.T, "POST", c.Members[0], "/objects/"+path, "")
 	return output{c.T, response.Body}
 }
 

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package extensions_test tests extensions and custom binaries. The binary is testdata/custom, and its extension is named probe.
 package extensions_test
 
@@ -22,7 +24,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-func TestMain(m *testing.M) { stationtest.Main(m) }
+func TestMain(m *testing.M) { stationtest.MainWithDefaultLimits(m) }
 
 //go:embed testdata/app.lua
 var appScript string

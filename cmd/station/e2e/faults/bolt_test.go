@@ -10,8 +10,6 @@ import (
 
 func TestIncrementsOnBolt(t *testing.T) { countIncrements(t, stationtest.BoltFlags(t)) }
 
-func TestKernelKilledOnBolt(t *testing.T) { killKernel(t, stationtest.BoltFlags(t)) }
-
 func TestStorageKilledOnBolt(t *testing.T) {
 	t.Parallel()
 	killStorage(t, "storage-bolt", stationtest.BoltFlags(t))

@@ -1,15 +1,13 @@
+//go:build slow || external || browser || soak
+
 package faults_test
 
 import (
-	"context"
-	"maps"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -19,50 +17,6 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// TestServe runs the README's first command, with its own port, folders and station.hcl. It checks that the kernel and two plugins serve
-// calls, and that the state survives a restart.
-func TestServe(t *testing.T) {
-	work, _ := stationtest.WorkDir(t)
-	file := filepath.Join(work, "station.hcl")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	goRun := func() *exec.Cmd {
-		cmd := exec.Command("go", "run", "./cmd/station", "serve", "--config", file, "--listen", "127.0.0.1:0")
-		cmd.Dir = stationtest.Root
-		return cmd
-	}
-	s := stationtest.Launch(t, goRun())
-	// "go run" is the kernel's parent and does not forward signals.
-	kernel := kernelOf(t, s.Cmd.Process.Pid)
-	plugins := stationtest.PluginsOf(t, kernel)
-	if got := slices.Sorted(maps.Keys(plugins)); !slices.Equal(got, []string{"storage-tsv", "transport-http"}) {
-		t.Errorf("got plugins %v, want storage-tsv and transport-http", got)
-	}
-	c := stationtest.NewClient(t)
-	for want := 1; want <= 3; want++ {
-		if a := stationtest.Get(t.Context(), c, s.URL+stationtest.CounterPath); a.Status != http.StatusOK || a.Count != want {
-			t.Fatalf("call %d: %d %s", want, a.Status, a.Body)
-		}
-	}
-	if err := syscall.Kill(kernel, syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	<-s.Done
-	for name, pid := range plugins {
-		testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
-	}
-
-	again := stationtest.Launch(t, goRun())
-	if a := stationtest.Get(t.Context(), c, again.URL+stationtest.CounterPath); a.Status != http.StatusOK || a.Count != 4 {
-		t.Errorf("after a restart: got %d %s, want count 4", a.Status, a.Body)
-	}
-	if err := syscall.Kill(kernelOf(t, again.Cmd.Process.Pid), syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	<-again.Done
-}
-
 // TestIncrements increments a counter from many connections at once. No increment may be lost, and no count may be returned twice.
 func TestIncrements(t *testing.T) { countIncrements(t, nil) }
 
@@ -70,7 +24,7 @@ func countIncrements(t *testing.T, flags []string) {
 	s := stationtest.Start(t, t.TempDir(), flags...)
 	var n atomic.Int64
 	began := time.Now()
-	all := runLoad(s, func() bool { return n.Add(1) <= int64(increments) })
+	all := s.LoadCounter(func() bool { return n.Add(1) <= int64(increments) })
 	t.Logf("%d increments over %d connections in %v", len(all), stationtest.Connections, time.Since(began).Round(time.Millisecond))
 	seen := map[int]bool{}
 	for _, a := range all {
@@ -85,43 +39,6 @@ func countIncrements(t *testing.T, flags []string) {
 	s.Shutdown()
 }
 
-// TestKernelKilled kills the kernel under load. Every acknowledged increment must be in the state and the log afterward, and no plugin may
-// outlive the kernel.
-func TestKernelKilled(t *testing.T) { killKernel(t, nil) }
-
-func killKernel(t *testing.T, flags []string) {
-	data := t.TempDir()
-	acknowledged := map[int]bool{}
-	for kill := 1; kill <= kernelKills; kill++ {
-		s := stationtest.Start(t, data, flags...)
-		plugins := s.Plugins()
-		if len(plugins) != 2 {
-			t.Fatalf("got plugins %v, want 2", plugins)
-		}
-		time.AfterFunc(time.Duration(100+50*kill)*time.Millisecond, s.Kill)
-		for _, a := range runLoad(s, func() bool { return true }) {
-			switch {
-			case a.Status == 0:
-			case strings.Contains(a.Body, `"code":"outcome_unknown"`): // from a transport that briefly outlived the kernel
-			case a.Status != http.StatusOK || acknowledged[a.Count]:
-				t.Fatalf("kill %d: got %d %s, want a 200 with a unique count", kill, a.Status, a.Body)
-			default:
-				acknowledged[a.Count] = true
-			}
-		}
-		<-s.Done
-		for name, pid := range plugins {
-			took := testenv.Until(t, name+" exits", func() bool { return stationtest.Exited(pid) })
-			stationtest.Within(t, name+" exiting after the kernel", took, time.Second)
-		}
-		began := time.Now()
-		s = stationtest.Start(t, data, flags...)
-		stationtest.Within(t, "the next start", time.Since(began), 2*time.Second)
-		checkCounter(s, acknowledged, len(acknowledged), -1)
-		s.Shutdown()
-	}
-}
-
 // TestStorageKilled kills the storage plugin under load. Each response must be a 200, a 503 if nothing changed, or a 504 if the outcome is
 // unknown. The count must match the log.
 func TestStorageKilled(t *testing.T) {
@@ -134,7 +51,7 @@ func killStorage(t *testing.T, program string, flags []string) {
 	var stop atomic.Bool
 	results := make(chan []stationtest.Result)
 	var sent atomic.Int64 // increments attempted
-	go func() { results <- runLoad(s, func() bool { sent.Add(1); return !stop.Load() }) }()
+	go func() { results <- s.LoadCounter(func() bool { sent.Add(1); return !stop.Load() }) }()
 	probe := stationtest.NewClient(t)
 	up, before := time.Now(), int64(0)
 	for kill := 1; kill <= storageKills; kill++ {
@@ -265,46 +182,5 @@ func checkCounter(s *stationtest.Station, acknowledged map[int]bool, least, most
 
 var (
 	increments   = testenv.Size(300, 10_000)
-	kernelKills  = testenv.Size(1, 10)
 	storageKills = testenv.Size(1, 5)
 )
-
-// kernelOf returns the process ID of the station that "go run" started, or 0 if there is none yet.
-func kernelOf(t *testing.T, parent int) int {
-	t.Helper()
-	all, err := stationtest.Children(parent)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range all {
-		if len(p.Args) > 1 && p.Args[1] == "serve" {
-			return p.PID
-		}
-	}
-	return 0
-}
-
-// runLoad calls the counter from many connections as long as more() returns true. A worker stops when its request gets no response.
-func runLoad(s *stationtest.Station, more func() bool) []stationtest.Result {
-	var mu sync.Mutex
-	var all []stationtest.Result
-	var wg sync.WaitGroup
-	c := stationtest.NewClient(s.T)
-	for range stationtest.Connections {
-		wg.Go(func() {
-			var mine []stationtest.Result
-			for more() {
-				a := stationtest.Get(context.Background(), c, s.URL+stationtest.CounterPath)
-				mine = append(mine, a)
-				if a.Status == 0 {
-					break
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, mine...)
-		})
-	}
-	wg.Wait()
-	return all
-}

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package faults_test tests that no acknowledged write is lost when processes crash or the disk is full.
 package faults_test
 
@@ -12,5 +14,5 @@ func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == "faulty-plugin" {
 		faultyPlugin(os.Args[2], faultFile(os.Args[3]))
 	}
-	stationtest.Main(m)
+	stationtest.MainWithDefaultLimits(m)
 }

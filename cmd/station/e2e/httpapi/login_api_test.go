@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package httpapi_test
 
 import (
@@ -31,7 +33,6 @@ func launchWithServer(
 	cmd := stationtest.ServeCommand(t, folder, t.TempDir())
 	config := filepath.Join(t.TempDir(), "station.hcl")
 	const settings = `
-		limits { call_time = "1m" } # for slow machines
 		transport "http" {
 			listen     = "127.0.0.1:0"
 			serves     = "objects"

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestLoginCountsOversizedAttempts sends fields large enough to push the error page over the response limit. The attempts
@@ -24,10 +23,7 @@ func TestLoginCountsOversizedAttempts(t *testing.T) {
 		header := map[string]string{"X-Forwarded-For": fmt.Sprint("192.0.2.", i)}
 		attempts, status := 0, http.StatusUnauthorized
 		for status == http.StatusUnauthorized && attempts <= 10 {
-			testenv.Until(t, "the password is hashed within the time limit", func() bool {
-				status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/login", form.Encode(), header).Status
-				return status != http.StatusGatewayTimeout // a call that times out is rolled back and does not count as an attempt
-			})
+			status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/login", form.Encode(), header).Status
 			attempts++
 		}
 		if status != http.StatusTooManyRequests || attempts <= 10 {

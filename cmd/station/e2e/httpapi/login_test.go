@@ -44,7 +44,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	s := stationtest.LaunchIn(t, work)
+	s := stationtest.LaunchIn(t, work, stationtest.CallTimeVariable+"=") // the time limit bounds the queue of hashes
 	for _, a := range attackCases {
 		t.Run(a.object, func(t *testing.T) {
 			c, site := stationtest.LoopbackClient(), stationtest.ExampleSite(a.object, s.PublicURL)
@@ -80,7 +80,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 			}
 			testenv.Until(t, "the attackers are throttled", func() bool { return attack.refused.Load() > attackRate })
 			var slower []float64
-			for range 5 {
+			for range testenv.Size(1, 5) { // only soak runs check the result
 				attack.end()
 				before := pageTime(t, site)
 				attack = startAttack(t, site, a.addresses, a.names)

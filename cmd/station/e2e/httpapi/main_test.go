@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package httpapi_test tests the HTTP API, its access rules and its handling of malformed requests.
 package httpapi_test
 

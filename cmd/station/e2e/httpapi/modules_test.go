@@ -18,10 +18,16 @@ import (
 )
 
 // TestLoginModule runs the script tests of station.login.
-func TestLoginModule(t *testing.T) { testModule(t, "login") }
+func TestLoginModule(t *testing.T) {
+	t.Parallel()
+	testModule(t, "login")
+}
 
 // TestWebModules runs the script tests of station.web and station.admin.
-func TestWebModules(t *testing.T) { testModule(t, "web") }
+func TestWebModules(t *testing.T) {
+	t.Parallel()
+	testModule(t, "web")
+}
 
 // testModule runs the tests in a folder, and checks that no bundled module has changed a VM, which would turn off the response cache.
 func testModule(t *testing.T, folder string) {

@@ -10,6 +10,7 @@ import (
 
 // TestPublicListenerThroughNginx repeats TestPublicListener through nginx, configured with only a proxy_pass directive.
 func TestPublicListenerThroughNginx(t *testing.T) {
+	t.Parallel()
 	checkVisitors(t, func(s *stationtest.Station) {
 		client := stationtest.ThroughNginx(t, "server { listen 80; location / { proxy_pass "+s.PublicURL+"; } }")
 		visit(t, s, client, "http://example.com")
@@ -18,6 +19,7 @@ func TestPublicListenerThroughNginx(t *testing.T) {
 
 // TestTokensThroughNginx repeats TestTokens with nginx in front of the public listener, both with and without the Host header.
 func TestTokensThroughNginx(t *testing.T) {
+	t.Parallel()
 	m := newTokenMatrix(t)
 	client := stationtest.ThroughNginx(t, `
 server { listen 80 default_server; location / { proxy_pass `+m.PublicURL+`; } }

@@ -19,6 +19,7 @@ import (
 // TestOddRequests sends values to the example sites that the sites' own forms would never send. No request may cause a script error,
 // and every page must still render afterward.
 func TestOddRequests(t *testing.T) {
+	t.Parallel()
 	stationtest.RequireOtherAddress(t)
 	s := stationtest.LaunchRecipes(t)
 	stationtest.Shell(t, s.Cmd.Dir, s.URL, "station new guestbook --site")

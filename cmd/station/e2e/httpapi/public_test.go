@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package httpapi_test
 
 import (
@@ -66,6 +68,7 @@ function GET() state.set("key", "private") files.put("note", "private") log.info
 
 // TestPublicListener requests every operation as a visitor: only calls to public objects may succeed.
 func TestPublicListener(t *testing.T) {
+	t.Parallel()
 	checkVisitors(t, func(s *stationtest.Station) { visit(t, s, stationtest.NewClient(t), s.PublicURL) })
 }
 

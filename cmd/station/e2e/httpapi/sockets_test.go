@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package httpapi_test
 
 import (
@@ -56,6 +58,7 @@ function left(_, call)
 end`
 
 func TestWebSockets(t *testing.T) {
+	t.Parallel()
 	s := stationtest.StartWithScripts(t, "room", socketRoom, "chat", `object.mounts = { ["/rooms"] = "room" }`)
 	room := func(name string) string { return stationtest.SiteURL(name+".room", s.URL) }
 	join := func(t *testing.T, in, name string) stationtest.Socket {
@@ -178,6 +181,7 @@ func TestWebSockets(t *testing.T) {
 
 // TestSocketEndsDuringMessage checks that a slow message never takes effect after its socket's close function.
 func TestSocketEndsDuringMessage(t *testing.T) {
+	t.Parallel()
 	gate := make(chan struct{})
 	slow := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		for range 2 { // the test learns of the request, and then allows the response
@@ -189,7 +193,7 @@ func TestSocketEndsDuringMessage(t *testing.T) {
 	}))
 	t.Cleanup(slow.Close)
 	work := stationtest.WorkDirWith(t, "room", socketRoom)
-	settings := fmt.Sprintf("outgoing = [%q]\nlimits { call_time = \"60s\" }", slow.Listener.Addr())
+	settings := fmt.Sprintf("outgoing = [%q]", slow.Listener.Addr())
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}
@@ -225,6 +229,7 @@ func TestSocketEndsDuringMessage(t *testing.T) {
 }
 
 func TestSocketOutlivesEviction(t *testing.T) {
+	t.Parallel()
 	work := stationtest.WorkDirWith(t, "room", socketRoom)
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), `limits { warm_memory = "1MiB" }`); err != nil {
 		t.Fatal(err)
@@ -240,6 +245,7 @@ func TestSocketOutlivesEviction(t *testing.T) {
 }
 
 func TestGuardedSocket(t *testing.T) {
+	t.Parallel()
 	s := stationtest.StartWithScripts(t, "office", stationtest.GuardingSite, "desk", stationtest.GuardedInstance)
 	socket := stationtest.CheckGuard(t, s.URL, "a")
 	const withoutTopics = `{"code": "object.mounts = { ['/desks'] = 'desk' } function object.before(_, call) call.member = 'guest' end"}`

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package httpapi_test
 
 import (
@@ -27,6 +29,7 @@ function GET() return "private" end`
 
 // TestTokens requests every operation in the OpenAPI document with every kind of token, on every kind of listener.
 func TestTokens(t *testing.T) {
+	t.Parallel()
 	m := newTokenMatrix(t)
 	public := dialing(t, "tcp", strings.TrimPrefix(m.PublicURL, "http://"))
 	m.check(m.socket, "localhost", m.atSocket)

@@ -73,6 +73,7 @@ func (s *autoStation) awaitHealth(text string, contains bool) {
 // TestAutomaticCertificate checks that saving a script is enough to serve it over HTTPS with either type of challenge, and that neither a
 // restart nor a request for an unknown name triggers a certificate order.
 func TestAutomaticCertificate(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	s.pebble.validateAt(closedPort, s.tlsPort)
 	s.save("alpn.example.com")
@@ -113,6 +114,7 @@ func TestAutomaticCertificate(t *testing.T) {
 
 // TestTenantCertificates checks that only existing tenants get certificates, and that a failed order is reported while its tenant exists.
 func TestTenantCertificates(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	const salon = `object = { instances = { max = 9, create = 'open' }, host = '*.example.com', access = 'public' } ` +
 		`function open() end function GET() return 'ok' end`
@@ -154,6 +156,7 @@ func checkKeyFiles(t *testing.T, dir string) {
 
 // TestRenewalUnderLoad checks that no request fails before, during or after a renewal.
 func TestRenewalUnderLoad(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	s.pebble.renewEarly.Store(true)
 	s.save("shop.example.com")
@@ -186,6 +189,7 @@ func TestRenewalUnderLoad(t *testing.T) {
 
 // TestOwnName checks that the station obtains a certificate for its domain setting, whether that is a DNS name or an IP address.
 func TestOwnName(t *testing.T) {
+	t.Parallel()
 	for domain, profile := range map[string]string{"station.example.com": "", "127.0.0.1": "shortlived"} {
 		s := startAuto(t, fmt.Sprintf("domain = %q", domain))
 		s.mustVisit(domain, "/console/")
@@ -198,6 +202,7 @@ func TestOwnName(t *testing.T) {
 // TestFailedOrder checks that the health report explains why a certificate is missing and that clients cannot make the station retry a
 // failed order.
 func TestFailedOrder(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	s.save("nodns.example.com")
 	s.awaitHealth("nodns.example.com has no certificate yet", true)
@@ -217,6 +222,7 @@ func TestFailedOrder(t *testing.T) {
 
 // TestDamagedFiles checks that the station replaces damaged certificate files, such as those left by a crash during a renewal.
 func TestDamagedFiles(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	s.save("shop.example.com")
 	old := s.mustVisit("shop.example.com", "/")

@@ -24,6 +24,7 @@ import (
 // TestDomainInBrowser follows a customer of the SaaS recipe to a guarded socket on the customer's own domain. The domain gets a page and
 // a certificate only once it has both a claim and a record.
 func TestDomainInBrowser(t *testing.T) {
+	t.Parallel()
 	s := startAuto(t, "")
 	s.Shutdown() // the restart loads the recipe's files all at once
 	stationtest.Shell(t, s.work, "", "station init --recipe saas")

@@ -10,6 +10,7 @@ import (
 )
 
 func TestDomainOnPostgres(t *testing.T) {
+	t.Parallel()
 	checkDomainInCluster(t, stationtest.PostgresConfig(pgtest.Database(t)), func(m *stationtest.Member) []string {
 		return []string{"--station-id", m.ID, "--cluster-listen", m.Address}
 	})

@@ -38,6 +38,7 @@ func claim(s *stationtest.Station, team, domain string, headers ...string) {
 
 // TestDomainCertificate checks that only a claim together with a record gets a page and a certificate, beside a wildcard file.
 func TestDomainCertificate(t *testing.T) {
+	t.Parallel()
 	cert, key := filepath.Join(t.TempDir(), "cert.pem"), filepath.Join(t.TempDir(), "key.pem")
 	fileRoots := testenv.WriteCertificate(t, cert, key, "*.teams.example.com")
 	s := startAuto(t, "", fmt.Sprintf("certificate_file = %q\nkey_file = %q", cert, key))
@@ -139,17 +140,21 @@ func startProvider(t *testing.T) *httptest.Server {
 
 // TestDomainLogin checks password links and single sign-on, and that a code that reaches one tenant's domain is useless at another.
 func TestDomainLogin(t *testing.T) {
-	t.Setenv("LOGIN_RELAY_SECRET", "a-relay-secret-of-at-least-32-bytes")
-	t.Setenv("SSO_SECRET", "a-client-secret-for-tests")
-	t.Setenv("STATION_SECRETS", "SSO_SECRET,LOGIN_RELAY_SECRET")
+	t.Parallel()
 	names, provider := startNameServer(t), startProvider(t)
-	t.Setenv("STATION_OUTGOING", provider.Listener.Addr().String())
 	work := stationtest.WorkDirWith(t, "teams", `object.host, object.access = "teams.example.com", "public"
 require "station.login.relay" ("team", "*.teams.example.com")`, "team", teamScript+`local login = require "station.login"
 login.provider("sso", { issuer = "`+provider.URL+`", client_id = "app", secret = "SSO_SECRET", relay = "https://teams.example.com",
   account = function(claims) return claims.sub end })
 route("GET /link", function(_, call) login.add("new") return (login.link(call, "new")) end)`)
-	s := stationtest.LaunchHTTPS(t, work, names.setting, "teams.example.com", "*.teams.example.com", "ada.com", "eve.com")
+	const secrets = "LOGIN_RELAY_SECRET=a-relay-secret-of-at-least-32-bytes\nSSO_SECRET=a-client-secret-for-tests\n"
+	if err := stationtest.WriteNew(filepath.Join(work, ".env"), secrets); err != nil {
+		t.Fatal(err)
+	}
+	settings := names.setting + fmt.Sprintf(`
+		secrets  = ["SSO_SECRET", "LOGIN_RELAY_SECRET"]
+		outgoing = [%q]`, provider.Listener.Addr())
+	s := stationtest.LaunchHTTPS(t, work, settings, "teams.example.com", "*.teams.example.com", "ada.com", "eve.com")
 	for _, team := range []string{"ada", "eve", "bob"} {
 		run(s.Station, "station create team:"+team)
 		claim(s.Station, team, team+".com")

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package https_test
 
 import (
@@ -25,6 +27,7 @@ function POST(request) return { length = #request.text } end
 
 // TestCertificateFiles checks that a site works over HTTP/2 with the operator's certificate and that its cookies are Secure.
 func TestCertificateFiles(t *testing.T) {
+	t.Parallel()
 	s := stationtest.LaunchHTTPS(t, stationtest.WorkDirWith(t, "shop", site("shop.example.com")), "", "*.example.com")
 	res := stationtest.Send(t, s.Client, http.MethodGet, "https://shop.example.com/", "", nil)
 	if res.Status != http.StatusOK || !strings.Contains(res.Header.Get("Set-Cookie"), "; Secure") {
@@ -46,6 +49,7 @@ func TestCertificateFiles(t *testing.T) {
 
 // TestEventStream checks that an event stream and other requests share an HTTP/2 connection.
 func TestEventStream(t *testing.T) {
+	t.Parallel()
 	const votes = `object.access = "public"
 object.host = "votes.example.com"
 function GET() return events.subscribe("votes") end
@@ -71,6 +75,7 @@ function POST() events.publish("votes", "one more") end
 
 // TestStreamedResponse checks that over HTTP/2, the stream of a POST fails unless the script completes it.
 func TestStreamedResponse(t *testing.T) {
+	t.Parallel()
 	const chat = `object.access, object.host = "public", "chat.example.com"
 function POST() return events.subscribe("answer") end
 function PUT() events.close("answer") end`
@@ -95,6 +100,7 @@ function PUT() events.close("answer") end`
 
 // TestHSTS checks that only the station's own domain gets Strict-Transport-Security, even in an error response.
 func TestHSTS(t *testing.T) {
+	t.Parallel()
 	work := stationtest.WorkDirWith(t, "shop", site("shop.example.com"))
 	s := stationtest.LaunchHTTPS(t, work, `domain = "station.example.com"`, "*.example.com")
 	for url, want := range map[string]string{

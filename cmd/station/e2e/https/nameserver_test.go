@@ -102,7 +102,7 @@ func checkDomainInCluster(t *testing.T, settings string, flags func(*stationtest
 	c.AwaitSeen(t)
 	c.SaveSource(t, first, "team", teamScript)
 	request := func(method, path string) {
-		testenv.Until(t, path, func() bool { return !c.Request(method, first, path, "").Retryable() })
+		c.Retry(t, method, first, path, "")
 	}
 	request(http.MethodPost, "/api/objects/team:ada/create")
 	request(http.MethodPost, "/objects/team:ada?domain=acme.com")

@@ -60,9 +60,6 @@ var discard = log.New(io.Discard, "", 0)
 // startPebble starts an ACME server. Call validateAt before the first order.
 func startPebble(t *testing.T, names *nameServer) *pebble {
 	t.Helper()
-	t.Setenv("PEBBLE_VA_NOSLEEP", "1")
-	t.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
-	t.Setenv("PEBBLE_AUTHZREUSE", "0")
 	p := &pebble{store: db.NewMemoryStore(), roots: x509.NewCertPool(), resolver: names.tcpAddr}
 	p.ca = ca.New(discard, p.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {}, "shortlived": {}})
 	p.roots.AddCert(p.ca.GetRootCert(0).Cert)

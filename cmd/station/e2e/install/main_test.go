@@ -9,4 +9,4 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-func TestMain(m *testing.M) { stationtest.Main(m) }
+func TestMain(m *testing.M) { stationtest.MainWithDefaultLimits(m) }

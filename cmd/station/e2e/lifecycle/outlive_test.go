@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package lifecycle_test
 
 import (

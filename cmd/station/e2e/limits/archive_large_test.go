@@ -20,6 +20,7 @@ import (
 // TestArchives moves an object from tsv storage to bolt storage and back, renaming it each time. Every copy must be identical
 // to the original and must keep working.
 func TestArchives(t *testing.T) {
+	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
 	other, _ := stationtest.WorkDir(t)
 	if err := errors.Join(

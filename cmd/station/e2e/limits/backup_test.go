@@ -33,6 +33,7 @@ function GET() return { count = state.get("a", 0) == state.get("b", 0) and state
 
 // TestBackupUnderLoad backs up many objects while clients write to some of them, and restores the backup into an empty folder.
 func TestBackupUnderLoad(t *testing.T) {
+	t.Parallel()
 	const clients = 16
 	objects, fileSize := testenv.Size(40, 1000), testenv.Size[int64](64<<10, 1<<30/1000+1)
 	work, dir := t.TempDir(), t.TempDir()

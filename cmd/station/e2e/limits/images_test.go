@@ -122,6 +122,7 @@ func TestConcurrentPhotos(t *testing.T) {
 // TestResizeWhileSourceChanges checks that a call sees files and state from the same point in time: a file is never newer than the state
 // that the call has read.
 func TestResizeWhileSourceChanges(t *testing.T) {
+	t.Parallel()
 	s := startImageStation(t, "logo", `
 function POST(request, call)
   state.set("width", image.info(call.files.photo).width)

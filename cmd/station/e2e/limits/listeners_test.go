@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package limits_test
 
 import (
@@ -77,6 +79,7 @@ func awaitLine(t *testing.T, stream *bufio.Reader, want string) {
 // TestListenersDoNotLockOutOthers opens more listeners than max_connections allows and checks that other requests are still served. A soak
 // run also compares the latency of those requests with the latency on a station without listeners.
 func TestListenersDoNotLockOutOthers(t *testing.T) {
+	t.Parallel()
 	n := testenv.Size(50, 5000)
 	s := startLive(t, n)
 	s.Fetch("PUT", "/objects/live", nil, http.StatusOK)
@@ -103,6 +106,7 @@ func TestListenersDoNotLockOutOthers(t *testing.T) {
 
 // TestJobPublishes checks that jobs can publish events and that the scheduler's own commits do not close an event stream.
 func TestJobPublishes(t *testing.T) {
+	t.Parallel()
 	s := startLive(t, 1)
 	stream := listen(t, s, 1)[0]
 	for _, want := range []string{"data: 1\n", "data: 2\n"} {

@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package limits_test tests that hostile scripts, slow clients and large files stay within their limits.
 package limits_test
 
@@ -7,4 +9,4 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-func TestMain(m *testing.M) { stationtest.Main(m) }
+func TestMain(m *testing.M) { stationtest.MainWithDefaultLimits(m) }

@@ -53,6 +53,7 @@ func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000/s
 // TestSlowConnections checks that slow clients do not delay other clients, and that the station frees their resources afterward. With the
 // soak tag, the test waits for the station to close the slow connections. Otherwise, the clients disconnect.
 func TestSlowConnections(t *testing.T) {
+	t.Parallel()
 	work, scripts := stationtest.WorkDir(t)
 	const source = `local long = string.rep("x", 1048576 - 64)
 function GET()

@@ -15,12 +15,14 @@ import (
 )
 
 func TestClusterDeploymentsUnderLoad(t *testing.T) {
+	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	deployUnderLoad(t, c.Members[0].URL, c.Members[1].URL, c.Members[2].URL)
 }
 
 // TestClusterKilledDuringDeployment kills first the deploying station, then another station, and finally all three.
 func TestClusterKilledDuringDeployment(t *testing.T) {
+	t.Parallel()
 	random := testenv.Rand(t)
 	c := stationtest.NewCluster(t, 3)
 	took := timeDeployment(t, c.Members[0].URL)
@@ -54,6 +56,7 @@ func TestClusterKilledDuringDeployment(t *testing.T) {
 // TestClusterSerializesDeployments applies three plans concurrently on three stations. It also checks that the cluster adopts the founding
 // station's deployments and that a station that was down catches up.
 func TestClusterSerializesDeployments(t *testing.T) {
+	t.Parallel()
 	c := &stationtest.Cluster{T: t, Client: client}
 	founder := &stationtest.Member{ID: "station1", Address: stationtest.FreeAddress(t)}
 	founder.Advertised = founder.Address
@@ -100,6 +103,7 @@ func TestClusterSerializesDeployments(t *testing.T) {
 }
 
 func TestStoredCodeSurvivesInCluster(t *testing.T) {
+	t.Parallel()
 	c := &stationtest.Cluster{T: t, Client: client}
 	var folders []string
 	for i := range 3 {

@@ -13,6 +13,7 @@ import (
 // TestClusterCommands runs the deploy, pull and deployments commands through each station in turn. The object's home does not change, so
 // most requests for static files are forwarded.
 func TestClusterCommands(t *testing.T) {
+	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	project := t.TempDir()
 	run := func(member int, want string, lines ...string) {

@@ -22,6 +22,7 @@ const debianLua = "/usr/share/lua/5.1"
 
 // TestPublishedLibraries checks that unchanged copies of Penlight, dkjson and inspect return the same results in a station as in lua5.1.
 func TestPublishedLibraries(t *testing.T) {
+	t.Parallel()
 	lua := exec.CommandContext(t.Context(), testenv.Program(t, "lua5.1"), "-e", `io.write(require("sample")())`)
 	lua.Env, lua.Stderr = []string{"TZ=UTC", "LUA_CPATH=/none", "LUA_PATH=testdata/?.lua;" + debianLua + "/?.lua"}, os.Stderr
 	want, err := lua.Output()

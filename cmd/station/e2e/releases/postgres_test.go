@@ -14,6 +14,7 @@ import (
 
 // TestSuccessorFinishesDeployment checks that a station with an empty disk completes a deployment that a killed station left unfinished.
 func TestSuccessorFinishesDeployment(t *testing.T) {
+	t.Parallel()
 	url := pgtest.Database(t)
 	launch := func() *stationtest.Station {
 		work := t.TempDir()
@@ -48,11 +49,13 @@ func TestSuccessorFinishesDeployment(t *testing.T) {
 }
 
 func TestStoredCodeSurvivesOnPostgres(t *testing.T) {
+	t.Parallel()
 	restartOneStation(t, "lease_seconds = 3600\n"+stationtest.PostgresConfig(pgtest.Database(t)))
 }
 
 // TestSuccessorRollsBackStaticFiles checks that the owners and the replaced contents are in the database.
 func TestSuccessorRollsBackStaticFiles(t *testing.T) {
+	t.Parallel()
 	url, project := pgtest.Database(t), t.TempDir()
 	run := func(want string, lines ...string) {
 		t.Helper()

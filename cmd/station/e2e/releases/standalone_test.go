@@ -20,6 +20,7 @@ import (
 )
 
 func TestDeploymentsUnderLoad(t *testing.T) {
+	t.Parallel()
 	work, _ := emptyWorkDir(t)
 	deployUnderLoad(t, stationtest.LaunchIn(t, work).URL)
 }
@@ -99,6 +100,7 @@ func wantOldOrNew(t *testing.T, got, old, next int, err error) {
 }
 
 func TestKilledDuringDeployment(t *testing.T) {
+	t.Parallel()
 	t.Run("watching", func(t *testing.T) { killDuringDeployments(t, true) })
 	t.Run("server", func(t *testing.T) { killDuringDeployments(t, false) })
 }

@@ -19,7 +19,10 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-func TestStoredCodeSurvives(t *testing.T) { restartOneStation(t, "watch = false\n") }
+func TestStoredCodeSurvives(t *testing.T) {
+	t.Parallel()
+	restartOneStation(t, "watch = false\n")
+}
 
 func restartOneStation(t *testing.T, settings string) {
 	work := t.TempDir()

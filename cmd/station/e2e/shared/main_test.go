@@ -23,7 +23,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-func TestMain(m *testing.M) { stationtest.Main(m) }
+func TestMain(m *testing.M) { stationtest.MainWithDefaultLimits(m) }
 
 // ledgerScript counts how many times each write was applied. PUT returns the counts for a range of writes, one digit per write.
 const ledgerScript = `object = { access = "public" }

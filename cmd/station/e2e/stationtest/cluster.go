@@ -250,12 +250,6 @@ func (c *Cluster) Request(method string, m *Member, path, body string) Result {
 // Send sends a prepared request.
 func (c *Cluster) Send(r *http.Request) Result { return send(c.Client, r) }
 
-// Retryable reports whether a request may be sent again.
-func (a Result) Retryable() bool {
-	return a.Status == http.StatusServiceUnavailable || a.Status == http.StatusGatewayTimeout && strings.Contains(a.Body, `"timeout"`) ||
-		strings.Contains(a.Body, `"queue_timeout"`) || a.Status == 0 && strings.Contains(a.Body, "connection refused")
-}
-
 // PutSource saves an object's source on a station.
 func (c *Cluster) PutSource(m *Member, object, text string) Result {
 	b, err := json.Marshal(map[string]string{"code": text})

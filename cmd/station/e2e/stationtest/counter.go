@@ -1,5 +1,10 @@
 package stationtest
 
+import (
+	"context"
+	"sync"
+)
+
 // HasRunningCall reports whether the object is running a call.
 func (s *Station) HasRunningCall(object string) bool {
 	s.T.Helper()
@@ -30,4 +35,30 @@ func (s *Station) CheckCounterAt(path string, acknowledged map[int]bool, least, 
 			s.T.Errorf("count %d was acknowledged, but the stored count is %d", n, final)
 		}
 	}
+}
+
+// LoadCounter calls the counter from many connections as long as more() returns true.
+// A worker stops when its request gets no response.
+func (s *Station) LoadCounter(more func() bool) []Result {
+	var mu sync.Mutex
+	var all []Result
+	var wg sync.WaitGroup
+	c := NewClient(s.T)
+	for range Connections {
+		wg.Go(func() {
+			var mine []Result
+			for more() {
+				a := Get(context.Background(), c, s.URL+CounterPath)
+				mine = append(mine, a)
+				if a.Status == 0 {
+					break
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, mine...)
+		})
+	}
+	wg.Wait()
+	return all
 }

@@ -190,17 +190,20 @@ func WorkDir(t *testing.T) (work, folder string) {
 	return work, folder
 }
 
-// LaunchIn runs a station that keeps its scripts and data in the given folder.
-func LaunchIn(t *testing.T, work string) *Station {
+// LaunchIn runs a station that keeps its scripts and data in the given folder. Each element of env is an additional
+// environment variable, as NAME=VALUE.
+func LaunchIn(t *testing.T, work string, env ...string) *Station {
 	t.Helper()
 	cmd := exec.Command(program(t), "serve", "--listen", "127.0.0.1:0")
 	cmd.Dir = work
+	cmd.Env = append(os.Environ(), env...)
 	return Launch(t, cmd)
 }
 
 // Shell runs a shell command in dir against the station at url and returns its output. It retries cat commands because the station writes
 // the files in the data folder after a delay. "curl -N URL" would never exit, so for that command Shell returns the stream's first event.
-func Shell(t *testing.T, dir, url, line string) (out string) {
+// Each element of env is an additional environment variable, as NAME=VALUE.
+func Shell(t *testing.T, dir, url, line string, env ...string) (out string) {
 	t.Helper()
 	if stream, ok := strings.CutPrefix(line, "curl -N "); ok {
 		return firstEvent(t, stream)
@@ -209,7 +212,8 @@ func Shell(t *testing.T, dir, url, line string) (out string) {
 	testenv.Until(t, line, func() bool {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))
+		cmd.Env = append(os.Environ(), env...)
+		cmd.Env = append(cmd.Env, "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))
 		text, err := cmd.CombinedOutput()
 		if err != nil && !file {
 			t.Fatalf("%s: %v\n%s", line, err, text)

@@ -26,8 +26,19 @@ func Helper(name string, fn func() error) {
 	os.Exit(0)
 }
 
+// CallTimeVariable overrides a station's limits.call_time setting, unless it is empty.
+const CallTimeVariable = "STATION_LIMITS_CALL_TIME"
+
 // Main runs a package's tests without the developer's STATION_ variables, and exits. Call it from TestMain.
-func Main(m *testing.M) {
+//
+// It sets CallTimeVariable to a minute, so that a busy machine does not make calls time out. This also raises the step
+// limit. A test of either limit sets the variable to "" for its station.
+func Main(m *testing.M) { runMain(m, "1m") }
+
+// MainWithDefaultLimits is like Main, but does not raise any limit. It is for tests of limits, attacks, speed and outages.
+func MainWithDefaultLimits(m *testing.M) { runMain(m, "") }
+
+func runMain(m *testing.M, callTime string) {
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
 		if !strings.HasPrefix(name, "STATION_") {
@@ -37,7 +48,10 @@ func Main(m *testing.M) {
 			panic(err)
 		}
 	}
-	var err error
+	err := os.Setenv(CallTimeVariable, callTime)
+	if err != nil {
+		panic(err)
+	}
 	Root, err = testenv.Root()
 	if err != nil {
 		panic(err)

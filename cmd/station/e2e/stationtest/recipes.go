@@ -63,19 +63,21 @@ var WebhookSecrets = map[string]string{
 // DiscordKey is an arbitrary key, because Discord's documentation shows only public keys.
 var DiscordKey = ed25519.NewKeyFromSeed([]byte("32 bytes that are no real secret"))
 
-// SetSecrets sets the environment variables that the scripts in docs/recipes read.
-func SetSecrets(t *testing.T) {
-	t.Helper()
+// RecipeSecrets returns the environment variables that the scripts in docs/recipes read, as NAME=VALUE.
+func RecipeSecrets() []string {
+	var env []string
 	for name, secret := range WebhookSecrets {
-		t.Setenv(name, secret)
+		env = append(env, name+"="+secret)
 	}
+	return env
 }
 
 // variableList matches an env or secrets setting, even if it is commented out.
 var variableList = regexp.MustCompile(`(?m)^(?:# )?(env|secrets) = \[([^]]*)`)
 
 // LaunchRecipes starts a station with all scripts in docs/recipes and the documented public listener, but on a free port.
-func LaunchRecipes(t *testing.T) *Station {
+// It passes env to LaunchIn.
+func LaunchRecipes(t *testing.T, env ...string) *Station {
 	t.Helper()
 	work, scripts := WorkDir(t)
 	settings := strings.Replace(DeployBlock(t, "hcl", "0.0.0.0:8080"), "0.0.0.0:8080", "127.0.0.1:0", 1)
@@ -96,9 +98,8 @@ func LaunchRecipes(t *testing.T) *Station {
 	if err := WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}
-	SetSecrets(t)
-	t.Setenv("STATION_OUTGOING", "127.0.0.0/8") // lets scripts reach the test servers
-	return LaunchIn(t, work)
+	defaults := append(RecipeSecrets(), "STATION_OUTGOING=127.0.0.0/8") // lets scripts reach the test servers
+	return LaunchIn(t, work, append(defaults, env...)...)
 }
 
 // SiteURL returns the URL of an object's site at a station address. Request it with LoopbackClient.

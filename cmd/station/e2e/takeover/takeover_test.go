@@ -172,6 +172,7 @@ func (s station) wantData(want string) {
 }
 
 func TestTakeover(t *testing.T) {
+	t.Parallel()
 	url := pgtest.Database(t)
 	settings := stationtest.PostgresConfig(url)
 	s := launch(t, settings, scripts)
@@ -217,6 +218,7 @@ func TestTakeover(t *testing.T) {
 
 // TestJobAfterTakeover checks that a job runs exactly once if it became due while no station was active.
 func TestJobAfterTakeover(t *testing.T) {
+	t.Parallel()
 	url := pgtest.Database(t)
 	settings := stationtest.PostgresConfig(url)
 	s := launch(t, settings, map[string]string{"work.lua": `
@@ -234,6 +236,7 @@ function GET() return "runs: " .. (state.get("runs") or 0) .. "." end`}, "--no-j
 // TestBackupScheduleAfterTakeover checks that the station that takes over treats the existing backups as its own, not as foreign backups,
 // and continues the schedule.
 func TestBackupScheduleAfterTakeover(t *testing.T) {
+	t.Parallel()
 	folder := t.TempDir()
 	settings := stationtest.PostgresConfig(pgtest.Database(t)) + fmt.Sprintf("backup {\n  to = %q\n  min_free = \"1MiB\"\n}\n", folder)
 	s := launch(t, settings, scripts)
@@ -250,6 +253,7 @@ func TestBackupScheduleAfterTakeover(t *testing.T) {
 
 // TestErasure checks that erased values, deleted objects and expired log entries are removed from the database tables.
 func TestErasure(t *testing.T) {
+	t.Parallel()
 	url := pgtest.Database(t)
 	rowsWith := func(text string) int {
 		return pgtest.Query[int](t, url, `SELECT count(*) FROM station.kv WHERE position($1::bytea IN value) > 0`, []byte(text))
@@ -286,6 +290,7 @@ func TestErasure(t *testing.T) {
 
 // TestMigrateStorage follows docs/how-to/migrate-storage.md from tsv to PostgreSQL and back.
 func TestMigrateStorage(t *testing.T) {
+	t.Parallel()
 	s := launch(t, "", scripts)
 	s.fill()
 	want := s.data()
@@ -329,7 +334,8 @@ end`
 
 // TestManyTenants deploys a bad release to 500 tenants, undoes it and repairs their data. It then moves them to PostgreSQL.
 func TestManyTenants(t *testing.T) {
-	s := launch(t, "limits { call_time = \"2m\" }\n", nil)
+	t.Parallel()
+	s := launch(t, "", nil)
 	project := filepath.Join(s.dir, "project", "scripts")
 	write(t, filepath.Join(project, "each.lua"), eachSalon)
 	short := func(line string) {

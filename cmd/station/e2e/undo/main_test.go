@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 // Package undo_test tests undo on large objects and in a cluster. It also checks random combinations of features against a
 // model (see model_test.go).
 package undo_test

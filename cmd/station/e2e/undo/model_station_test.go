@@ -1,3 +1,5 @@
+//go:build slow || external || browser || soak
+
 package undo_test
 
 import (
