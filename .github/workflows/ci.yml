@@ -15,9 +15,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [quick, slow, external, browser, race]
+        stage: [quick, tagged, race]
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 60
     # .ci/run installs Debian packages, and some tests create mount and network namespaces.
     container:
       image: golang:1.26-bookworm
@@ -33,8 +33,8 @@ jobs:
             /go/pkg/mod
             ~/.cache/go-build
           key: go-${{ matrix.stage }}-${{ hashFiles('go.sum', 'tools.sum') }}
-      - name: Install micromamba, with which .ci/run installs goreleaser, actionlint, restic and rclone
-        if: matrix.stage == 'external' || matrix.stage == 'browser'
+      - name: Install micromamba, with which .ci/run installs golangci-lint, goreleaser, actionlint, restic and rclone
+        if: matrix.stage != 'race'
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
