@@ -118,10 +118,12 @@ func TestExamplePlugins(t *testing.T) {
 	work := stationtest.WorkDirWith(t)
 	address := stationtest.FreeAddress(t)
 	roots := testenv.WriteCertificate(t, filepath.Join(work, "cert.pem"), filepath.Join(work, "key.pem"), "localhost")
-	settings := stationtest.BoltConfig(t) + fmt.Sprintf(`transport "https" {
-		program = %q
-		listen  = %q
-	}`, transport, address)
+	settings := stationtest.BoltConfig(t) + fmt.Sprintf(`
+		transport "http" {}
+		transport "https" {
+			program = %q
+			listen  = %q
+		}`, transport, address)
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
 		t.Fatal(err)
 	}

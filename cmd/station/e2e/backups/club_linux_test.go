@@ -30,7 +30,6 @@ const (
 
 // TestClub runs the club recipe through its whole life cycle on a server, using the commands on the recipe's page.
 func TestClub(t *testing.T) {
-	t.Parallel()
 	members := testenv.Size(60, 30_000)
 	c := &club{t: t, project: t.TempDir(), backups: t.TempDir(), home: t.TempDir()}
 	c.startServer()
