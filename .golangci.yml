@@ -58,6 +58,8 @@ linters:
     rules:
       - path: _test\.go|/stationtest/|/pgtest/|/workspacetest/
         linters: [noctx, unparam]
+      - path: framework/luahost/ # staticcheck does not know that raising a Lua error never returns
+        text: SA5011
 formatters:
   enable: [gofmt, goimports]
   settings:

@@ -252,7 +252,7 @@ func (m *Manager) streamArchive(ctx context.Context, object id.Object, r io.Read
 	}
 	if err != nil {
 		_ = pw.CloseWithError(err)
-		<-stored //nolint:errcheck // same error as err
+		<-stored // same error as err
 		return false, err
 	}
 	_ = pw.Close()

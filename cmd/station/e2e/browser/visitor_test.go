@@ -156,7 +156,8 @@ func (v visitor) checkAccessibility() {
 			}); err != nil {
 				commandFailed(v.t, err)
 			}
-			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](fmt.Sprintf(runAxe, axeRules[scheme]), chromedp.EvalAwaitPromise))
+			script := fmt.Sprintf(runAxe, axeRules[scheme])
+			faults, err := chromedp.Run(v.ctx, chromedp.Evaluate[[]string](script, chromedp.EvalAwaitPromise))
 			if err != nil {
 				commandFailed(v.t, err)
 			}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -68,6 +69,10 @@ func runExamples(t *testing.T, blocks []stationtest.CodeBlock) {
 	work, scripts := stationtest.WorkDir(t)
 	_, env := startMailServer(t)
 	env = append(env, stationtest.RecipeSecrets()...)
+	showsStepLimit := func(b stationtest.CodeBlock) bool { return strings.Contains(b.Text, `"step_limit"`) }
+	if slices.ContainsFunc(blocks, showsStepLimit) {
+		env = append(env, stationtest.CallTimeVariable+"=")
+	}
 	if err := os.MkdirAll(filepath.Join(work, "dist", "assets"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -220,6 +225,10 @@ func runCommand(t *testing.T, s *stationtest.Station, work, line string) string 
 	t.Helper()
 	line = strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):])
 	out := stationtest.Shell(t, work, s.URL, line, s.Cmd.Env...)
+	deadline := time.Now().Add(stationtest.Patience)
+	for strings.Contains(out, `"code":"time_limit"`) && time.Now().Before(deadline) {
+		out = stationtest.Shell(t, work, s.URL, line, s.Cmd.Env...)
+	}
 	for seconds := 2; out == "" && strings.Contains(line, "timeout 1 "); seconds *= 2 {
 		out = stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, "timeout 1 ", fmt.Sprintf("timeout %d ", seconds)))
 	}

@@ -53,7 +53,8 @@ func osTime(L *lua.LState) int {
 
 // osDate implements os.date(layout, t).
 func osDate(L *lua.LState) int {
-	layout, t := strings.TrimPrefix(engine.OptString(L, 1, "%c"), "!"), time.Time{}
+	layout := strings.TrimPrefix(engine.OptString(L, 1, "%c"), "!")
+	var t time.Time
 	if L.Get(2) == lua.LNil {
 		t = of(L).now()
 	} else {
