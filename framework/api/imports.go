@@ -161,10 +161,10 @@ func (x importHandler) saveFirst(ctx context.Context, object id.Object, discard 
 		return "", "", err
 	case discard:
 		return "", "The data was not saved, so this import may be irreversible. " + errs.From(err).Text(), nil
-	case retryable.Outage(err):
+	case retryable.Read(err):
 		return "", "", errs.Wrap(errs.Unavailable, "api.saveFirst", err,
-			"Nothing was imported, because the data could not be saved first. %s Try again shortly.",
-			errs.From(err).Text())
+			"Nothing was imported, because the data could not be saved first. %s %s",
+			errs.From(err).Text(), retryable.Advice)
 	}
 	return "", "", errs.New(errs.Conflict, "needs_discard", "Nothing was imported, because the data could not be saved first. %s "+
 		"Fix that and try again, or pass --discard to import anyway.", errs.From(err).Text())

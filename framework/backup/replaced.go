@@ -115,8 +115,7 @@ func (r *restore) checkFrozen(p *RestoredObject) error {
 	if request, found := r.frozen.Load(home); found && request.(context.Context).Err() == nil {
 		return nil
 	}
-	return errs.New(errs.Unavailable, "home_down",
-		"Station %q has started, stopped or not responded, so it may have accepted writes.", home)
+	return errs.New(errs.Unavailable, "", "Station %q has started, stopped or not responded, so it may have accepted writes.", home)
 }
 
 // saveReplaced saves the restore's objects as they are now, and sets r.done.Saved.
@@ -138,7 +137,7 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 			return Manifest{}, err
 		}
 		if r.checkRoom(ctx) != nil {
-			return Manifest{}, errs.New(errs.Unavailable, "", "The disk has no room for both the saved and the restored data.")
+			return Manifest{}, errs.New(errs.Conflict, "", "The disk has no room for both the saved and the restored data.")
 		}
 		return c.manifest, nil
 	})
@@ -148,10 +147,10 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 	case err != nil && r.Rename:
 		return errs.New(errs.Unavailable, "", "Nothing was renamed, because the data could not be saved first. %s", errs.From(err).Text())
 	case err != nil && !r.Discard && slices.ContainsFunc(r.plan.Objects, isReplaced):
-		if retryable.Outage(err) {
+		if retryable.Read(err) {
 			return errs.Wrap(errs.Unavailable, "backup.Restore", err,
-				"Nothing was restored, because the current data could not be saved first. %s Try again shortly.",
-				errs.From(err).Text())
+				"Nothing was restored, because the current data could not be saved first. %s %s",
+				errs.From(err).Text(), retryable.Advice)
 		}
 		return errs.New(errs.Conflict, "needs_discard", "Nothing was restored, because the current data could not be saved first. %s "+
 			"Fix that and try again, or pass --discard to restore anyway.", errs.From(err).Text())

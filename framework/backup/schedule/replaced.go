@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/backup"
+	"github.com/dbbasic/station/framework/internal/retryable"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -31,17 +32,20 @@ const (
 func IsReplaced(id string) bool { return strings.HasPrefix(id, ReplacedFolder+"/") }
 
 // SaveReplaced stores the backup that write creates in the data folder, and returns its ID. If write fails, nothing is stored. Calls must
-// not overlap.
+// not overlap. The error is errs.Unavailable if write may succeed later, and otherwise errs.Conflict.
 func (s *Scheduler) SaveReplaced(ctx context.Context, write func(io.Writer) (backup.Manifest, error)) (string, error) {
-	var name string
-	_, err := s.replaced.room(ctx)
-	if err == nil {
-		name, err = s.replaced.create(ctx, newSeries(), write)
+	const op = "schedule.SaveReplaced"
+	if _, err := s.replaced.room(ctx); err != nil {
+		return "", errs.Wrap(errs.Conflict, op, err, "%s", describe(err))
 	}
-	if errors.Is(err, errNoRoom) {
-		return "", errs.New(errs.Unavailable, "", "The disk of %s is too full.", s.Replaced)
-	} else if err != nil {
-		return "", errs.Wrap(errs.Unavailable, "schedule.SaveReplaced", err, "%s", describe(err))
+	name, err := s.replaced.create(ctx, newSeries(), write)
+	switch {
+	case errors.Is(err, errNoRoom):
+		return "", errs.New(errs.Conflict, "", "The disk of %s is too full.", s.Replaced)
+	case retryable.Read(err):
+		return "", errs.Wrap(errs.Unavailable, op, err, "%s", describe(err))
+	case err != nil:
+		return "", errs.Wrap(errs.Conflict, op, err, "%s", describe(err))
 	}
 	return ReplacedFolder + "/" + name, nil
 }

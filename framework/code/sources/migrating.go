@@ -56,8 +56,8 @@ func unsavedError(s Step, cause error) error {
 	}
 	problem := fmt.Sprintf("%s: the code was not changed, because the data could not be saved before its migration. %s",
 		s.Path, errs.From(cause).Text())
-	if retryable.Outage(cause) {
-		return errs.Wrap(errs.Unavailable, "sources.SaveBeforeMigrations", cause, "%s Try again shortly.", problem)
+	if retryable.Read(cause) {
+		return errs.Wrap(errs.Unavailable, "sources.SaveBeforeMigrations", cause, "%s %s", problem, retryable.Advice)
 	}
 	return errs.New(errs.Source, "needs_discard",
 		"%s Fix that and try again, or deploy, save or restore with --discard.", problem)
