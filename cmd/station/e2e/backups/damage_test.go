@@ -146,17 +146,32 @@ func damage(t *testing.T, pattern, how string) {
 	}
 }
 
+// noTakeover keeps a station the home of its objects while it is down.
+const noTakeover = "STATION_TAKEOVER_SECONDS=3600"
+
 // TestLossOnAnotherStation checks that any station reports, backs up and accepts a loss at an object's home.
 func TestLossOnAnotherStation(t *testing.T) {
 	t.Parallel()
-	c := stationtest.NewCluster(t, 2)
-	c.CreateCounterAt(t, c.Members[1], "counter")
-	s := site{&stationtest.Station{Process: c.Members[0].Process, T: t}, t.TempDir()}
+	c := stationtest.NewCluster(t, 2, noTakeover)
+	other, home := c.Members[0], c.Members[1]
+	c.CreateCounterAt(t, home, "counter")
+	s := site{&stationtest.Station{Process: other.Process, T: t}, t.TempDir()}
 	s.eventually("echo upload | station files put counter - a.txt")
 	c.AwaitEqual(t, "counter")
-	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/files/counter/a.txt"))
+	for _, m := range c.Members {
+		s.eventually("rm " + filepath.Join(m.Dir, "data/files/counter/a.txt"))
+	}
+
+	// A replica that looked intact would take over within seconds, so the other station finds its loss first.
+	home.Kill()
+	testenv.Until(t, "the replica is known to be damaged", func() bool {
+		c.Request(http.MethodGet, other, "/api/objects/counter@station1/files/a.txt", "")
+		return strings.Contains(c.Request(http.MethodGet, other, "/api/objects/counter@station1/status", "").Body, `"is_damaged":true`)
+	})
+	c.Start(t, home)
+
 	s.eventually(`station backup create --to new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
-	testenv.Until(t, "health reports the loss", s.hasLoss)
+	s.eventually(`station health | grep "lost on station2"`)
 	s.eventually("station accept-loss counter --yes; station backup create --to new.tar --force")
 	if s.hasLoss() {
 		t.Error("the loss is still reported")
@@ -167,14 +182,19 @@ func TestLossOnAnotherStation(t *testing.T) {
 func TestLostStateAtTheHome(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
-	c.CreateCounterAt(t, c.Members[1], "counter")
-	s := site{&stationtest.Station{Process: c.Members[0].Process, T: t}, t.TempDir()}
+	home, other := c.Members[0], c.Members[1]
+	c.CreateCounterAt(t, home, "counter")
+	s := site{&stationtest.Station{Process: home.Process, T: t}, t.TempDir()}
 	s.eventually("station run counter POST")
 	c.AwaitEqual(t, "counter")
-	s.eventually("rm " + filepath.Join(c.Members[1].Dir, "data/state/counter/state.tsv"))
-	s.eventually(`station backup create --to new.tar --force 2>&1 | grep "lost on station2"`)
+
+	other.Kill() // or else it would take over within seconds
+	s.eventually("rm " + filepath.Join(home.Dir, "data/state/counter/state.tsv"))
+	s.eventually(`station backup create --to new.tar --force 2>&1 | grep "lost on station1"`)
 	testenv.Until(t, "health reports the loss", s.hasLoss)
 	s.eventually(`station run counter POST 2>&1 | grep "has lost data"`)
-	s.eventually("station cluster move counter station1")
+
+	c.Start(t, other)
+	s.eventually("station cluster move counter station2")
 	s.eventually("station run counter POST")
 }
