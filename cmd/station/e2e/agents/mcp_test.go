@@ -37,12 +37,16 @@ const (
 )
 
 // TestMCP drives every tool with the Go client.
-func TestMCP(t *testing.T) { testTools(t, connectGo) }
+func TestMCP(t *testing.T) {
+	t.Parallel()
+	testTools(t, connectGo)
+}
 
 // shop is a test fixture: a project and a station that sends its outgoing requests and emails to local servers.
 type shop struct {
 	*stationtest.Station
 	dir      string
+	env      []string // the variables that point to those servers, as NAME=VALUE
 	requests atomic.Int32
 	mail     *stationtest.MailServer
 }
@@ -68,8 +72,7 @@ func newShop(t *testing.T) *shop {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.mail.Close() })
-	t.Setenv("HOOK", hook.URL)
-	t.Setenv("STATION_SMTP", s.mail.URL)
+	s.env = []string{"HOOK=" + hook.URL, "STATION_SMTP=" + s.mail.URL}
 	return s
 }
 
@@ -96,11 +99,13 @@ func (s *shop) sent(t *testing.T) (requests, emails int) {
 
 func testTools(t *testing.T, connect connectFunc) {
 	s := newShop(t)
-	a := connect(t, command(t, s.dir, "mcp"))
+	server := command(t, s.dir, "mcp")
+	server.Env = append(server.Env, s.env...)
+	a := connect(t, server)
 	checkList(t, a.tools, "check docs failed_calls logs objects query source try")
 	checkWithoutStation(a)
 
-	s.Station = stationtest.LaunchIn(t, s.dir) // the same session finds a station that starts later
+	s.Station = stationtest.LaunchIn(t, s.dir, s.env...) // the same session finds a station that starts later
 	s.Exchange("POST", "/objects/shop", strings.NewReader(`{"cups": 1, "note": "`+injection+`"}`), 201)
 	s.Exchange("POST", "/objects/shop", strings.NewReader(`{"cups": 50}`), 201)
 	s.Exchange("POST", "/objects/shop", strings.NewReader(`{"cups": "two"}`), 500, "X-Request-Id", "order-3")
