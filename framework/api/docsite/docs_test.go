@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/api/docsite/docstest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // This file checks the project's own documents.
@@ -191,6 +192,7 @@ var (
 
 // TestCitations checks that the documentation topics and files cited in messages and comments exist.
 func TestCitations(t *testing.T) {
+	testenv.SkipIfRace(t)
 	site, _ := sourceSite(t)
 	files := os.DirFS(docstest.Root(t))
 	eachFile(t, files, project, ".go .js .lua .txt .md", func(name, text string) {

@@ -64,7 +64,7 @@ func runMain(m *testing.M, callTime string) {
 	if err != nil {
 		panic(err)
 	}
-	code := testenv.Main(m, testenv.Size(6, 1)) // tests mostly wait for other processes, but soak tests are timing-sensitive
+	code := testenv.Main(m, testenv.Size(4, 1)) // tests mostly wait for other processes, but soak tests are timing-sensitive
 	if err := stopWatchdog(); err != nil {
 		fmt.Fprintln(os.Stderr, "cleaning up after the tests:", err)
 	}
