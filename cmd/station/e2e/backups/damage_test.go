@@ -146,13 +146,10 @@ func damage(t *testing.T, pattern, how string) {
 	}
 }
 
-// noTakeover keeps a station the home of its objects while it is down.
-const noTakeover = "STATION_TAKEOVER_SECONDS=3600"
-
-// TestLossOnAnotherStation checks that any station reports, backs up and accepts a loss at an object's home.
+// TestLossOnAnotherStation checks that any station reports, backs up and accepts a loss on another one.
 func TestLossOnAnotherStation(t *testing.T) {
 	t.Parallel()
-	c := stationtest.NewCluster(t, 2, noTakeover)
+	c := stationtest.NewCluster(t, 2, "STATION_TAKEOVER_SECONDS=3600")
 	other, home := c.Members[0], c.Members[1]
 	c.CreateCounterAt(t, home, "counter")
 	s := site{&stationtest.Station{Process: other.Process, T: t}, t.TempDir()}
@@ -171,7 +168,9 @@ func TestLossOnAnotherStation(t *testing.T) {
 	c.Start(t, home)
 
 	s.eventually(`station backup create --to new.tar --force >out 2>&1; grep "up 1 object" out && grep "lost on station2.*a.txt" out`)
-	s.eventually(`station health | grep "lost on station2"`)
+	testenv.Until(t, "the home reports the other station's loss", func() bool { // health lists an object's first loss
+		return strings.Contains(c.Request(http.MethodGet, home, "/health/summary", "").Body, "lost on station1")
+	})
 	s.eventually("station accept-loss counter --yes; station backup create --to new.tar --force")
 	if s.hasLoss() {
 		t.Error("the loss is still reported")
