@@ -137,7 +137,8 @@ func (r *restore) saveReplaced(ctx context.Context) (err error) {
 			return Manifest{}, err
 		}
 		if r.checkRoom(ctx) != nil {
-			return Manifest{}, errs.New(errs.Conflict, "", "The disk has no room for both the saved and the restored data.")
+			return Manifest{}, errs.New(errs.Conflict, "",
+				"The disk has no room for both the saved and the restored data.")
 		}
 		return c.manifest, nil
 	})

@@ -213,7 +213,7 @@ func Shell(t *testing.T, dir, url, line string, env ...string) (out string) {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "curl ", "curl -sS ", 1))
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), env...)
-		cmd.Env = append(cmd.Env, "STATION_URL="+url, fmt.Sprintf("PATH=%s:%s", filepath.Dir(program(t)), os.Getenv("PATH")))
+		cmd.Env = append(cmd.Env, "STATION_URL="+url, "PATH="+filepath.Dir(program(t))+":"+os.Getenv("PATH"))
 		text, err := cmd.CombinedOutput()
 		if err != nil && !file {
 			t.Fatalf("%s: %v\n%s", line, err, text)

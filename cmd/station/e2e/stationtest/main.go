@@ -32,10 +32,10 @@ const CallTimeVariable = "STATION_LIMITS_CALL_TIME"
 // Main runs a package's tests without the developer's STATION_ variables, and exits. Call it from TestMain.
 //
 // It sets CallTimeVariable to a minute, so that a busy machine does not make calls time out. This also raises the step
-// limit. A test of either limit sets the variable to "" for its station.
+// limit. A test that reaches either limit sets the variable to "" for its station.
 func Main(m *testing.M) { runMain(m, "1m") }
 
-// MainWithDefaultLimits is like Main, but does not raise any limit. It is for tests of limits, attacks, speed and outages.
+// MainWithDefaultLimits is like Main, but raises no limit. It is for tests of limits, attacks, speed and outages.
 func MainWithDefaultLimits(m *testing.M) { runMain(m, "") }
 
 func runMain(m *testing.M, callTime string) {
@@ -64,7 +64,8 @@ func runMain(m *testing.M, callTime string) {
 	if err != nil {
 		panic(err)
 	}
-	code := testenv.Main(m, testenv.Size(4, 1)) // tests mostly wait for other processes, but soak tests are timing-sensitive
+	// Tests mostly wait for other processes, but soak tests are timing-sensitive.
+	code := testenv.Main(m, testenv.Size(4, 1))
 	if err := stopWatchdog(); err != nil {
 		fmt.Fprintln(os.Stderr, "cleaning up after the tests:", err)
 	}
