@@ -48,13 +48,24 @@ func (m *member) hasCounts(want ...int) func() bool {
 	}
 }
 
+// balancedCluster returns three stations that run n objects each.
+func balancedCluster(t *testing.T, n int) (a, b, c *member) {
+	t.Helper()
+	a = bootstrap(t)
+	b, c = a.join(), a.join()
+	// If one peer were ready earlier, the objects would move in two steps, and a small imbalance could remain.
+	testenv.Until(t, "both peers accept objects", func() bool {
+		return a.acceptsObjects("station2") && a.acceptsObjects("station3")
+	})
+	a.adopt(3 * n)
+	testenv.Until(t, "the objects are balanced", a.hasCounts(n, n, n))
+	return a, b, c
+}
+
 // TestTakeOver checks that the peers divide up a dead station's objects, and that the station gets its share back when it returns.
 func TestTakeOver(t *testing.T) {
 	t.Parallel()
-	a := bootstrap(t)
-	a.adopt(12)
-	b, c := a.join(), a.join()
-	testenv.Until(a.t, "the objects are balanced", a.hasCounts(4, 4, 4))
+	a, b, c := balancedCluster(t, 4)
 	died := time.Now()
 	c.stop()
 	testenv.Until(a.t, "the peers have taken over", a.hasCounts(6, 6, 0))
@@ -274,10 +285,7 @@ func TestBusy(t *testing.T) {
 // taken over by its peers.
 func TestRemove(t *testing.T) {
 	t.Parallel()
-	a := bootstrap(t)
-	a.adopt(9)
-	b, c := a.join(), a.join()
-	testenv.Until(a.t, "the objects are balanced", a.hasCounts(3, 3, 3))
+	a, b, c := balancedCluster(t, 3)
 	if err := a.remove("station2"); err != nil {
 		t.Fatal(err)
 	}

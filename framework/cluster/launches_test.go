@@ -75,8 +75,8 @@ func (m *member) wantRejected(other *member) {
 }
 
 // TestTwoMachinesOneKey checks that the machine that started later stops, even if it has the original folder.
+// It is not parallel, because a machine that takes over a second to respond to a probe counts as stopped.
 func TestTwoMachinesOneKey(t *testing.T) {
-	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
 	testenv.Until(a.t, "station2 is connected", a.reaches("station2"))
@@ -104,8 +104,8 @@ func TestTwoMachinesOneKey(t *testing.T) {
 }
 
 // TestTwoMachinesMeet checks that two machines with the same key are detected once a partition between them heals.
+// Like TestTwoMachinesOneKey, it is not parallel.
 func TestTwoMachinesMeet(t *testing.T) {
-	t.Parallel()
 	a := bootstrap(t)
 	b := a.join()
 	testenv.Until(a.t, "station2 is connected", a.reaches("station2"))

@@ -8,7 +8,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	parallel := 32
+	parallel := 16
 	if testenv.Race { // with more, the slowed TLS handshakes exceed peerTimeout on a busy machine
 		parallel = 4
 	}

@@ -22,12 +22,12 @@ func TestUnauthenticatedConnections(t *testing.T) {
 		}
 		t.Cleanup(func() { _ = c.Close() }) // the connection sends nothing
 	}
-	for range maxUnauthenticated {
-		openIdle()
-	}
 	testenv.Until(a.t, "unauthenticated connections hold all slots", func() bool {
-		openIdle() // each connection holds its slot for at most handshakeTimeout
-		return len(a.port.unauthenticated.slots) == maxUnauthenticated
+		free := maxUnauthenticated - len(a.port.unauthenticated.slots)
+		for range free { // each connection holds its slot for at most handshakeTimeout
+			openIdle()
+		}
+		return free == 0
 	})
 	for range 2 * maxUnauthenticated { // these connections are unauthenticated too: they send something and then wait
 		c, err := dial(t.Context(), b.certificate, at, protoJoin, nil)
