@@ -428,13 +428,14 @@ func TestCancellation(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	read := 0
+	original := decoders[JPEG]
 	decoders[JPEG] = func(r io.Reader) (image.Image, error) {
 		return jpeg.Decode(io.TeeReader(r, writerFunc(func(p []byte) {
 			read += len(p)
 			cancel()
 		})))
 	}
-	defer func() { decoders[JPEG] = jpeg.Decode }()
+	defer func() { decoders[JPEG] = original }()
 	task, err := Resize(sourceOf(data), info, Options{Type: PNG})
 	if err != nil {
 		t.Fatal(err)
