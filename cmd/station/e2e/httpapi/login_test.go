@@ -114,6 +114,10 @@ func startAttack(t *testing.T, site string, addresses, names int) *attack {
 				return
 			case <-ticks.C:
 			}
+			if !stationtest.Strict {
+				// On a busy machine, a fixed rate would fill the object's queue of calls, instead of the queue of hashes.
+				stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.Uncached(site), "", nil)
+			}
 			a.tried.Add(1)
 			all.Go(func() {
 				from, name := random.IntN(addresses), "ada"
