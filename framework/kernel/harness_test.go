@@ -50,6 +50,7 @@ type fakeStore struct {
 	*storagetest.Queued
 	down atomic.Bool
 	slow atomic.Int64 // how long Load takes, as a time.Duration
+	lost atomic.Bool  // Load reports lost state
 
 	only  id.Object    // if set, only this object loads slowly
 	loads atomic.Int64 // number of slow loads that have started
@@ -62,7 +63,9 @@ func (d *fakeStore) Load(ctx context.Context, object id.Object) (storage.Object,
 	d.loads.Add(1)
 	select {
 	case <-time.After(time.Duration(d.slow.Load())):
-		return d.Queued.Load(ctx, object)
+		o, err := d.Queued.Load(ctx, object)
+		o.LostState = d.lost.Load()
+		return o, err
 	case <-ctx.Done():
 		return storage.Object{}, ctx.Err()
 	}
