@@ -90,7 +90,7 @@ var publicCodes = map[string]map[string]string{
 		"stale_base":     "The change is based on an outdated version. Reapply the change to the latest version.",
 	},
 	"archives": {
-		"before_history":     "The object's history does not cover that time, is off, or may be damaged. Restore a backup instead.",
+		"before_history":     "The object's history does not cover that time, or is off. Restore a backup instead.",
 		"revert_conflict":    "An undo has conflicts, so nothing was changed. Its preview lists them and the alternatives.",
 		"preview_outdated":   "The object has changed too much since the preview of an undo. Preview again.",
 		"bad_archive":        "The archive is incomplete or contains data that is not valid for an object.",
@@ -107,7 +107,7 @@ var publicCodes = map[string]map[string]string{
 		"import_interrupted": "A batch of rows is not the one that its import expects next. Check and begin the import again.",
 		"restoring":          "A restore is running. Its objects refuse changes, and no object can move. Try again later.",
 		"restore_stopped":    "A restore failed after it had started to change objects. Fix the cause, and run the restore again.",
-		"state_lost":         "The object has lost state, and refuses writes until it is restored or the loss is accepted.",
+		"state_lost":         "The object has lost data, and refuses changes until it is restored or the loss is accepted.",
 		"module_unavailable": "The version ran with a module text that this station does not have, so it cannot be rolled back to.",
 		"import_in_progress": "A restore of an object with this ID is running or unfinished.",
 		"has_instances":      "The script cannot be deleted while it has instances.",

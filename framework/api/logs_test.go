@@ -59,7 +59,8 @@ func reads(t *testing.T) {
 		"/api/logs?a=%3C":                         `{"status":"ok","logs":[{"object_id":"a_b",` + second[1:] + `],"count":1}`,
 		"/api/objects/a_b/logs?level=debug":       `{"status":"ok","object_id":"a_b","logs":[],"count":0}`,
 		"/api/objects/c/status": `{"status":"ok","object_id":"c","running":false,"queued":0,` +
-			`"warm":true,"retries":0,"home":"here","replicas":[],"usage":{"file_count":{"used":1,"limit":100000},` +
+			`"warm":true,"retries":0,"condition":"normal","home":"here","replicas":[],` +
+			`"usage":{"file_count":{"used":1,"limit":100000},` +
 			`"state":{"used":0,"limit":268435456},"total_file_size":{"used":1,"limit":1073741824}}}`,
 	} {
 		got := s.do("GET", target, "")

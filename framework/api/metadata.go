@@ -57,8 +57,11 @@ func (x objectHandler) status(ctx context.Context, object id.Object, _ args) (*a
 	}
 	all, err := x.instancesStatus(ctx, object)
 	home := x.Cluster.Placement(ctx, object)
+	condition := x.Backups.Condition(ctx, object, s.Condition)
 	return &apitypes.ObjectStatus{
 		ObjectID:  object,
+		Condition: condition.Name,
+		Remedy:    condition.Remedy,
 		Running:   s.Running,
 		Queued:    s.Queued,
 		Warm:      s.Warm,

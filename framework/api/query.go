@@ -34,6 +34,12 @@ type stateQuery struct {
 	budget query.Budget // ends the query when its context ends
 }
 
+// hasIntactMemory reports whether an object still has the state that storage has lost.
+func (x stateHandler) hasIntactMemory(object id.Object) bool {
+	status, err := x.Kernel.Status(object)
+	return err == nil && status.MemoryIsIntact
+}
+
 // runQuery takes a snapshot of the keys that the request selects and passes it to fn. The object keeps serving calls while fn runs. If fn
 // returns an error from package query, runQuery converts it.
 func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn func(stateQuery) error) (err error) {
@@ -51,16 +57,16 @@ func (x stateHandler) runQuery(ctx context.Context, object id.Object, p args, fn
 	}
 	// Take the snapshot before acquiring a query slot. Otherwise, a query that is waiting for a busy or loading object would occupy a slot
 	// and hold up queries on other objects.
-	var damage *errs.Error
+	var condition model.Condition
 	err = x.Kernel.View(ctx, object, func(_ context.Context, tx kernel.Tx) (err error) {
-		damage = errs.From(tx.CheckIntact())
+		condition = tx.Condition()
 		q.rows, q.state, err = tx.Snapshot(p["prefix"])
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if damage != nil && damage.Code == model.StateLost && p["cursor"] == "" {
+	if condition.Has(model.LostState) && p["cursor"] == "" && !x.hasIntactMemory(object) {
 		x.req.w.Header().Set(apitypes.StateLostHeader, string(object))
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -102,8 +103,13 @@ func TestOperationsDuringUnfinishedRestore(t *testing.T) {
 		}
 	}
 	s.interrupt(file, backup.RestoreOptions{}, 1)
-	testenv.Until(t, "the freeze has ended", func() bool { return !s.parts.Sources.Kernel.Restoring() })
+	testenv.Until(t, "the freeze has ended", func() bool { return !s.parts.Sources.Kernel.AnyFrozen() })
 	wantWarnings(true)
+	var status apitypes.ObjectStatus
+	must(t, json.Unmarshal([]byte(s.do("GET", "/api/objects/team:ada/status", "").body), &status))
+	if status.Condition != "restore_unfinished" || !strings.Contains(status.Remedy, "again to finish it") {
+		t.Errorf("got the condition %q with the remedy %q, want an unfinished restore", status.Condition, status.Remedy)
+	}
 	begin("room:team.ada.a").wantError(t, 409, "import_in_progress")
 	s.do("POST", "/api/objects/room:team.ada.a/state/import/check", `{"name":"n"}`).wantError(t, 409, "import_in_progress")
 	s.do("POST", "/api/objects/team:ada/history/undo?request_id=r", "").wantError(t, 409, "import_in_progress")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/migration"
 	"github.com/dbbasic/station/framework/services/revert"
 	"github.com/dbbasic/station/sdk/id"
@@ -20,7 +21,8 @@ import (
 // setMarker marks a migration as done without running it.
 func (s *station) setMarker(object id.Object, name string) {
 	s.t.Helper()
-	must(s.t, s.Handler.(*frontend).Kernel.Update(context.Background(), object, "", func(_ context.Context, tx kernel.Tx) error {
+	k := s.Handler.(*frontend).Kernel
+	must(s.t, k.Update(context.Background(), object, "", model.Normal, func(_ context.Context, tx kernel.Tx) error {
 		return tx.Set(migration.Key(name), migration.Marker{Done: true, Batches: 1}.Value())
 	}))
 }

@@ -53,6 +53,7 @@ var clusterOperations = []operation{
 		summary: "Move an object to another station",
 		action:  "cluster.move",
 		needs:   admin,
+		timeout: untimed,
 		body:    jsonBody[apitypes.MoveRequest](),
 		serve:   returns(clusterHandler.move),
 	},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/services/losses"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -23,10 +24,10 @@ type search struct {
 }
 
 // lastSearch returns the result of the last search, and starts another one if that result is outdated.
-func (m *Manager) lastSearch(losses []storage.Loss) *search {
+func (m *Manager) lastSearch(lost []storage.Loss) *search {
 	var objects []instance.Selector
-	for _, l := range losses {
-		if blocksWrites(l) {
+	for _, l := range lost {
+		if losses.BlocksWrites(l) {
 			objects = append(objects, instance.Selector(l.Object))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/services/scheduler"
@@ -137,8 +138,8 @@ func (r *restore) selectRenamed() error {
 		}
 	}
 	if i := slices.IndexFunc(r.backup.Failed, func(f Failure) bool { return f.Name != UnfinishedRestore }); i >= 0 {
-		return errs.New(errs.Conflict, "degraded_backup", `Nothing was renamed. %s Run "station health" for the next steps.`,
-			r.backup.Failed[i].Error)
+		return errs.New(errs.Unavailable, model.StateLost,
+			`Nothing was renamed. %s Run "station health" for the next steps.`, r.backup.Failed[i].Error)
 	}
 	r.plan.Backup.Failed = nil
 	r.items = slices.Concat(r.items[1:], r.items[:1])

@@ -111,11 +111,21 @@ func (r *restore) checkFrozen(p *RestoredObject) error {
 	if r.Discard || !p.Replaced && !p.ID.IsInstance() { // only an instance can be created by a call
 		return nil
 	}
-	home := cmp.Or(r.Cluster.Elsewhere(p.ID), r.Station)
-	if request, found := r.frozen.Load(home); found && request.(context.Context).Err() == nil {
+	home := r.homeOf(p.ID)
+	if r.stayedFrozen(home) {
 		return nil
 	}
 	return errs.New(errs.Unavailable, "", "Station %q has started, stopped or not responded, so it may have accepted writes.", home)
+}
+
+func (r *restore) homeOf(object id.Object) id.Station {
+	return cmp.Or(r.Cluster.Elsewhere(object), r.Station)
+}
+
+// stayedFrozen reports whether a station has been running and reachable since the restore froze its objects.
+func (r *restore) stayedFrozen(station id.Station) bool {
+	request, found := r.frozen.Load(station)
+	return found && request.(context.Context).Err() == nil
 }
 
 // saveReplaced saves the restore's objects as they are now, and sets r.done.Saved.

@@ -160,8 +160,9 @@ func (m *Manager) CheckFinished(ctx context.Context, object id.Object) error {
 	for _, t := range m.tasks() {
 		switch {
 		case !affects(t):
-		case m.Sources.Kernel.Restoring():
-			return errs.New(errs.Unavailable, model.Restoring, "A restore is running. Try again when it has finished.")
+		case m.Sources.Kernel.AnyFrozen():
+			return errs.New(errs.Unavailable, model.Restoring,
+				"Objects are being restored or saved. Try again when that has finished.")
 		default:
 			return errs.New(errs.Conflict, "import_in_progress", "%s %s", t.problem(), t.advice())
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -18,38 +19,29 @@ import (
 // moveTimeout is how long to wait for the new home to open a moved object.
 const moveTimeout = 10 * time.Second
 
-// Move changes an object's home, and returns once the new home is running the object. Errors: errs.NotFound for an unknown
-// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader, a restore is running, or the station
-// does not respond, cannot write or lacks a complete replica; errs.Unknown if the new home does not open the object in time.
+// Move changes an object's home once the new home has nearly caught up, and returns when that is running the object.
+// ctx need not have a deadline.
+//
+// Errors: errs.NotFound for an unknown object or station; errs.Conflict if the station is drained; errs.Unavailable if
+// there is no leader, a restore is running, or the station does not respond, cannot write, lacks a complete replica or
+// does not catch up; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
-	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
+	if done, err := n.checkMove(ctx, object, to); done || err != nil {
 		return err
 	}
-	if _, known := n.Registry.Ownership(object); !known {
-		return errs.New(errs.NotFound, "", "There is no object %q.", object)
-	}
-	s, known := n.Registry.Station(to)
-	switch {
-	case !known:
-		return registry.NoSuchStation(to)
-	case n.Home(object) == to:
-		return nil
-	case s.Drained:
-		return errs.New(errs.Conflict, "station_drained",
-			"Station %q is drained and does not accept objects. Run \"station cluster drain %[1]s --undo\" first.", to)
-	case to != n.me.Station && !slices.Contains(n.Active(), to):
-		return homeDown("Station %q is not responding. The object was not moved.", to)
-	case n.restoring():
-		return errRestoring()
-	}
-	if err := n.awaitUsable(ctx, object, to); err != nil {
+	if _, err := n.awaitCaughtUp(ctx, n.Home(object), to, []id.Object{object}); isStall(err) {
+		return errs.New(errs.Unavailable, replica.CodeBehind, "The object was not moved. %s", errs.From(err).Text())
+	} else if err != nil {
 		return err
 	}
-	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
+	if done, err := n.checkMove(ctx, object, to); done || err != nil { // the wait may have been long
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.takeoverDelay()+moveTimeout) // the new home waits for a silent old home
 	defer cancel()
+	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
+		return err
+	}
 	for {
 		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // the object may have been moved again
 			return nil
@@ -59,6 +51,33 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 				"The object %q is still moving to station %q.", object, to)
 		}
 	}
+}
+
+// checkMove returns an error unless a station can become an object's home. It reports whether it is the home already.
+func (n *Node) checkMove(ctx context.Context, object id.Object, to id.Station) (done bool, _ error) {
+	syncing, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
+	if err := n.Registry.Sync(syncing); err != nil { // the object may have just moved
+		return false, err
+	}
+	if _, known := n.Registry.Ownership(object); !known {
+		return false, errs.New(errs.NotFound, "", "There is no object %q.", object)
+	}
+	s, known := n.Registry.Station(to)
+	switch {
+	case !known:
+		return false, registry.NoSuchStation(to)
+	case n.Home(object) == to:
+		return true, nil
+	case s.Drained:
+		return false, errs.New(errs.Conflict, "station_drained",
+			"Station %q is drained and does not accept objects. Run \"station cluster drain %[1]s --undo\" first.", to)
+	case !n.responds(to):
+		return false, homeDown("Station %q is not responding. The object was not moved.", to)
+	case n.restoring():
+		return false, errRestoring()
+	}
+	return false, n.awaitUsable(ctx, object, to)
 }
 
 // awaitUsable waits at most moveTimeout until a station can run an object without copying it first.
@@ -74,7 +93,7 @@ func (n *Node) awaitUsable(ctx context.Context, object id.Object, station id.Sta
 		case !is.Incomplete:
 			return nil
 		case !timeutil.Sleep(ctx, minHeartbeatGap):
-			return errs.New(errs.Unavailable, "replica_behind",
+			return errs.New(errs.Unavailable, replica.CodeBehind,
 				"Station %q is still copying %q, so the object was not moved. Try again when it has finished.", station, object)
 		}
 	}
@@ -97,7 +116,8 @@ func (n *Node) restoring() bool {
 }
 
 func errRestoring() error {
-	return errs.New(errs.Unavailable, model.Restoring, "Objects cannot move while a restore is running. Try again when it has finished.")
+	return errs.New(errs.Unavailable, model.Restoring,
+		"Objects cannot move while any are being restored or saved. Try again when that has finished.")
 }
 
 // Drain makes a station hand over its objects and stop accepting new objects; undo reverses this. Drain returns immediately; Members
@@ -178,11 +198,12 @@ type balancer struct {
 	homes     map[id.Station]int     // current number of objects on each station
 	loads     map[id.Station]float64 // load of each station; see smooth
 
-	why         reason
-	since       time.Time            // when the why field last changed
-	before      map[id.Object]uint64 // each object's call count when the why field last changed
-	shedObjects []id.Object          // the last batch of objects that was shed; see shedDone
-	shedAt      time.Time
+	why      reason
+	since    time.Time            // when the why field last changed
+	before   map[id.Object]uint64 // each object's call count when the why field last changed
+	shedding *shedding            // the latest batch of objects; nil if there is none
+	stalls   map[id.Station]error // the targets that have not caught up, since the last forgetStalls
+	stuckAt  time.Time            // since when no other target is left; zero otherwise
 }
 
 // reason is why a station sheds objects.
@@ -197,7 +218,7 @@ const (
 
 // runBalancer runs the balancer until the node is closed.
 func (n *Node) runBalancer() {
-	k := &balancer{Node: n, checkedAt: time.Now(), loads: map[id.Station]float64{}}
+	k := &balancer{Node: n, checkedAt: time.Now(), loads: map[id.Station]float64{}, stalls: map[id.Station]error{}}
 	for tick := time.NewTicker(heartbeatInterval); ; {
 		select {
 		case <-n.ctx.Done():
@@ -213,9 +234,7 @@ func (n *Node) runBalancer() {
 		if err := k.handOn(ctx); err != nil && n.ctx.Err() == nil {
 			n.log.Warn("cannot pass on the objects that are blocked or damaged; retrying", "error", err) // health reports them
 		}
-		if err := k.shed(ctx); err != nil && n.ctx.Err() == nil {
-			n.log.Warn("cannot move objects to peers; retrying", "reason", k.why, "error", err) // they keep running here
-		}
+		k.shed(ctx)
 		cancel()
 	}
 }
@@ -317,11 +336,11 @@ func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad,
 	return nil
 }
 
-// shed moves some of this station's objects to peers, once a reason to do so has persisted long enough.
-func (k *balancer) shed(ctx context.Context) error {
+// shed starts to move some of this station's objects to peers, once a reason to do so has persisted long enough.
+func (k *balancer) shed(ctx context.Context) {
 	s := k.service.Load()
 	if s == nil || s.Restoring() {
-		return nil
+		return
 	}
 	all := k.stationLoads(k.homes)
 	for i := range all {
@@ -331,8 +350,9 @@ func (k *balancer) shed(ctx context.Context) error {
 	}
 	why, to := k.reason(all)
 	if why != k.why {
+		k.changeReason(why)
 		k.why, k.since, k.before = why, time.Now(), s.Calls()
-		return nil
+		return
 	}
 	delay, least := cmp.Or(k.opts.rebalanceDelay, rebalanceDelay), intact
 	switch why {
@@ -342,9 +362,10 @@ func (k *balancer) shed(ctx context.Context) error {
 		delay, least = k.takeoverDelay(), willing
 	}
 	if why == "" || time.Since(k.since) < delay || !k.shedDone() {
-		return nil
+		return
 	}
 	own := k.report(ctx)
+	to = k.withoutStalled(to)
 	movable := slices.DeleteFunc(k.uses(s.Calls()), func(u use) bool {
 		return !slices.ContainsFunc(to, func(s stationLoad) bool { // an intact object waits until a damaged replica has been repaired
 			return s.fitness(u.object) >= least && (!s.replicas.Of(u.object).Damaged || own.Replicas.Of(u.object).Damaged)
@@ -355,11 +376,12 @@ func (k *balancer) shed(ctx context.Context) error {
 		k.why = "" // restart the delay
 	}
 	if len(objects) == 0 {
-		return nil
+		k.noteStuck(why)
+		return
 	}
 	k.log.Info("moving objects to peers", "reason", why, "objects", len(objects))
-	k.shedObjects, k.shedAt = objects, time.Now()
-	return k.move(ctx, objects, to, least)
+	slices.Sort(objects)
+	k.startShedding(why, spread(objects, to, least), least)
 }
 
 // reason returns why this station should shed objects, along with the candidate target stations. The reason is "" if no
@@ -400,10 +422,4 @@ func (k *balancer) uses(calls map[id.Object]uint64) []use {
 		}
 	}
 	return uses
-}
-
-// shedDone reports whether the last batch of shed objects is open on the new homes, or has timed out. This keeps a
-// station from shedding objects faster than its peers can open them. After a timeout, the next batch merely starts early.
-func (k *balancer) shedDone() bool {
-	return k.allOpen(k.shedObjects) || time.Since(k.shedAt) > moveTimeout
 }

@@ -35,5 +35,8 @@ type Member struct {
 	Lag     time.Duration // age of the oldest change that the station has not replicated, as reported by the homes
 
 	Unwritable bool  // the station's storage refuses commits
-	Copied     int64 // see Report.Copied
+	Copied     int64 // bytes that the station has copied or verified since startup, except for ordinary replication
+
+	Backlog int    // objects and instances that the station's planned moves are waiting for
+	Stalled string // why the station cannot hand over its objects, with advice
 }

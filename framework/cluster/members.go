@@ -35,7 +35,10 @@ func (n *Node) Members() (c Info) {
 				now.active(), now.lastHeartbeat.Version, now.seen, now.location.Address, now.lastHeartbeat.Report
 		}
 		m.URL, m.CPU, m.Memory, m.Objects, m.Syncing = r.URL, r.CPU, r.Memory, r.Objects, r.Syncing
-		m.Unwritable, m.Copied = r.Replicas.Default.Unwritable, r.Copied
+		m.Unwritable = r.Replicas.Default.Unwritable
+		m.Copied = r.Copied + r.CaughtUp
+		m.Backlog = r.Backlog
+		m.Stalled = r.Stalled
 		for station, lag := range r.Lags { // replication lag for the objects that s runs
 			lags[station] = max(lags[station], lag)
 		}

@@ -42,7 +42,8 @@ type removal struct {
 // the operator accepts the loss.
 //
 // Errors: errs.NotFound; errs.Conflict if objects might lose data, if the other voters could not elect a leader, or if a station tries to
-// remove itself; errs.Unavailable without a leader, or if the station is reachable and a restore is running; those of CheckRemovable.
+// remove itself; errs.Unavailable without a leader, or if the station is reachable and either a restore is running or
+// its successor does not catch up; those of CheckRemovable.
 func (n *Node) Remove(ctx context.Context, station id.Station, force bool, checks RemovalChecks) ([]id.Object, error) {
 	if station == n.me.Station {
 		return nil, errs.New(errs.Conflict, "cannot_remove_self",
@@ -99,7 +100,12 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 	var advanced, needed time.Time
 	for {
 		atRisk, copied := r.progress()
-		if advanced.IsZero() || len(atRisk) < fewest || copied != before {
+		var leaving Report
+		if r.isRunning && r.responds(r.station) { // a station's last heartbeat never expires
+			leaving = r.reportOf(r.station)
+		}
+		isCatchingUp := leaving.Backlog > 0 // the station reports if that stalls
+		if advanced.IsZero() || len(atRisk) < fewest || copied != before || isCatchingUp {
 			fewest, before, advanced = len(atRisk), copied, time.Now()
 		}
 		stalled := time.Since(advanced) > r.stallTimeout()
@@ -119,6 +125,10 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 			return nil, scrubErr
 		case r.isRunning && r.restoring(): // a restore stops all moves, and an object has no home while it is replaced
 			advanced, needed = time.Now(), time.Now()
+		case leaving.Stalled != "" && len(atRisk) > 0:
+			if err := r.overrideStall(ctx, leaving.Stalled); err != nil {
+				return nil, err
+			}
 		case isScrubbing, len(atRisk) > 0 && r.isRunning && !stalled:
 			needed = time.Now()
 		case time.Since(needed) < peerTimeout && !stalled: // a station may have found damage, which its next heartbeats report
@@ -137,6 +147,24 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 			return nil, errs.New(errs.Unavailable, "stopping", "The removal of station %q was interrupted. Try again.", r.station)
 		}
 	}
+}
+
+// overrideStall handles a drain whose target does not catch up. With force, it moves the objects anyway, which makes
+// their calls fail until they have been copied. Otherwise, it refuses the removal.
+func (r *removal) overrideStall(ctx context.Context, why string) error {
+	if !r.force {
+		return errs.New(errs.Unavailable, replica.CodeBehind, "Station %q was not removed. %s With --force, "+
+			"calls fail until the copy has finished, and changes that cannot be copied are lost.", r.station, why)
+	}
+	var objects []id.Object
+	for object, l := range r.Registry.Ownerships() {
+		if l.Home == r.station {
+			objects = append(objects, object)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
+	defer cancel()
+	return r.move(ctx, objects, r.stationLoads(r.Registry.HomeCounts()), willing)
 }
 
 // scrub runs one scrub on each remaining station, once the drain has finished. It does not wait, and reports whether any is still running.

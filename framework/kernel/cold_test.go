@@ -68,7 +68,7 @@ var coldRequests = map[string]func(t *testing.T, load time.Duration) (*station, 
 	}),
 	"nested call": coldRequest(func(s *station) error { _, err := s.call("outer", "GET"); return err }),
 	"update": coldRequest(func(s *station) error {
-		return s.Update(context.Background(), "large", "", func(ctx context.Context, tx kernel.Tx) error {
+		return s.Update(context.Background(), "large", "", model.Normal, func(ctx context.Context, tx kernel.Tx) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package kernel_test
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
@@ -71,4 +72,80 @@ func TestConditions(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestOverrides checks that each method that changes an object refuses, unless its caller overrides the condition.
+func TestOverrides(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		s := newStation(t, generousLimits(), nil)
+		s.disk.lost.Store(true)
+		s.put(t, "c", counter)
+		succeed(t, s.freeze(ctx, "c"))
+		nothing := func(context.Context, kernel.Tx) error { return nil }
+		for overrides, want := range map[model.Condition]string{
+			model.Normal:       model.Restoring,
+			model.LostState:    model.Restoring,
+			model.Frozen:       model.StateLost,
+			model.AnyCondition: "",
+		} {
+			for method, err := range map[string]error{
+				"Update":      s.Update(ctx, "c", "", overrides, nothing),
+				"UpdateLarge": s.UpdateLarge(ctx, "c", "", overrides, nothing),
+				"UpdateJobs":  s.UpdateJobs(ctx, "c", overrides, nothing),
+				"Maintain":    s.Maintain(ctx, "c", overrides, nothing),
+			} {
+				if codeOf(err) != want {
+					t.Errorf("%s with the overrides %b: got %v, want the code %q", method, overrides, err, want)
+				}
+			}
+		}
+	})
+}
+
+func TestWarmObjectKeepsMemoryAfterLoss(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		s := newStation(t, generousLimits(), nil)
+		s.put(t, "c", counter)
+		beforeLoad := time.Now()
+		time.Sleep(time.Second)
+		s.mustCount(t, "c", "GET")
+		s.SetLostState("c", true, beforeLoad)
+		s.mustCount(t, "c", "GET") // the load was later, and found no loss
+
+		loads := s.disk.loads.Load()
+		s.SetLostState("c", true, time.Now())
+		if _, err := s.call("c", "GET"); codeOf(err) != model.StateLost {
+			t.Errorf("a write got %v, want %s", err, model.StateLost)
+		}
+		if got := s.mustCount(t, "c", "PUT"); got != 2 || s.disk.loads.Load() != loads {
+			t.Errorf("a read got %d after %d more loads, want 2 from memory", got, s.disk.loads.Load()-loads)
+		}
+		if status, _ := s.Status("c"); status.Condition != model.LostState || !status.MemoryIsIntact {
+			t.Errorf("got the status %+v, want lost state with intact memory", status)
+		}
+
+		s.SetLostState("c", false, time.Now())
+		if got := s.mustCount(t, "c", "GET"); got != 3 || s.disk.loads.Load() != loads+1 {
+			t.Errorf("got %d after %d more loads, want 3 from storage", got, s.disk.loads.Load()-loads)
+		}
+	})
+}
+
+// TestDeletionEndsLoss checks that a poll from before a deletion does not affect the next incarnation.
+func TestDeletionEndsLoss(t *testing.T) {
+	testenv.Bubble(t, func(t *testing.T) {
+		s := newStation(t, generousLimits(), nil)
+		s.put(t, "c", counter)
+		s.mustCount(t, "c", "GET")
+		asked := time.Now()
+		s.SetLostState("c", true, asked)
+		time.Sleep(time.Second)
+		if err := s.Dispatcher.Delete(t.Context(), "c"); err != nil {
+			t.Fatal(err)
+		}
+		s.SetLostState("c", true, asked)
+		s.put(t, "c", counter)
+		s.mustCount(t, "c", "GET")
+	})
 }

@@ -4,11 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/model/keyspace"
-	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -49,33 +46,26 @@ func (d *Dispatcher) Thaw(name id.Object) {
 	}
 }
 
-// Restoring reports whether any freeze is in effect.
-func (d *Dispatcher) Restoring() bool { return d.freezes.running.Load() > 0 }
+// AnyFrozen reports whether any freeze is in effect.
+func (d *Dispatcher) AnyFrozen() bool { return d.freezes.running.Load() > 0 }
 
-// CheckNotFrozen returns errs.Unavailable (model.Restoring) if an object is frozen.
+// CheckNotFrozen returns the error of model.Frozen if Freeze applies to a name. It is for changes outside a
+// transaction, and does not load the object.
 func (d *Dispatcher) CheckNotFrozen(name id.Object) error {
-	if !d.Restoring() {
-		return nil
-	}
-	for set, ctx := range d.freezes.sets.Range {
-		if _, frozen := set.(*sync.Map).Load(name); frozen && ctx.(context.Context).Err() == nil {
-			return errFrozen(name)
-		}
+	if d.isFrozen(name) {
+		return model.Frozen.Err(name)
 	}
 	return nil
 }
 
-// checkNotFrozen is like CheckNotFrozen, but also obeys keyspace.Fenced.
-func (o *object) checkNotFrozen(l *live) error {
-	if o.id.IsInstance() {
-		if _, fenced := l.state.Get(keyspace.Fenced); fenced {
-			return errFrozen(o.id)
+func (d *Dispatcher) isFrozen(name id.Object) bool {
+	if !d.AnyFrozen() {
+		return false
+	}
+	for set, ctx := range d.freezes.sets.Range {
+		if _, frozen := set.(*sync.Map).Load(name); frozen && ctx.(context.Context).Err() == nil {
+			return true
 		}
 	}
-	return o.d.CheckNotFrozen(o.id)
-}
-
-func errFrozen(name id.Object) error {
-	return errs.New(errs.Unavailable, model.Restoring,
-		"The object %q is being restored or saved. Nothing was changed. Try again later.", name).WithRetryAfter(5 * time.Second)
+	return false
 }

@@ -38,9 +38,8 @@ func TestFreezeRefusesChanges(t *testing.T) {
 				wantRestoring(t, method, err)
 			}
 			wantRestoring(t, "SetState", s.SetState(t.Context(), model.StateChange{Object: object, Key: "count", Value: []byte("1")}))
-			wantRestoring(t, "UpdateLarge", s.UpdateLarge(t.Context(), object, "", func(_ context.Context, tx kernel.Tx) error {
-				return tx.Set("count", []byte("1"))
-			}))
+			set := func(_ context.Context, tx kernel.Tx) error { return tx.Set("count", []byte("1")) }
+			wantRestoring(t, "UpdateLarge", s.UpdateLarge(t.Context(), object, "", model.Normal, set))
 		}
 		p.wantRequests(t)
 		if got := s.mustCount(t, "shop", "GET"); got != 100 {
@@ -141,7 +140,7 @@ func TestFencedInstanceRefusesChanges(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	s.Serve("c", kernel.Source{Version: 1, Program: &withInstances{Program: compile(t, counter)}})
 	s.mustCount(t, "c:a", "GET")
-	err := s.Maintain(t.Context(), "c:a", func(_ context.Context, tx kernel.Tx) error {
+	err := s.Maintain(t.Context(), "c:a", model.Normal, func(_ context.Context, tx kernel.Tx) error {
 		tx.SetReserved(keyspace.Fenced, []byte("true"))
 		return nil
 	})

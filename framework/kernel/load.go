@@ -88,13 +88,15 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// o.live is read only while the object is not busy, because no worker can change o.live then.
-	return model.Status{
+	status := model.Status{
 		Running: o.busy || o.waiting+o.running > 0,
 		Queued:  o.queued(),
 		Warm:    o.busy || o.live != nil,
 		Retries: int(o.retries.Load()),
 		Usage:   o.usage,
-	}, nil
+	}
+	o.describeCondition(&status)
+	return status, nil
 }
 
 // measure updates o.usage from the object's data in memory. It runs between tasks. The caller is the worker and holds o.mu.

@@ -23,7 +23,7 @@ func (tx *transaction) LockForWrite() error {
 	if !tx.o.d.Store.Up() {
 		return storageDown() // fail now, while the client can still safely retry
 	}
-	if err := (Tx{tx}).CheckIntact(); err != nil && (tx.o.live.damaged || !tx.lockedEarly) {
+	if err := tx.checkCondition(); err != nil {
 		return err
 	}
 	tx.locked, tx.lockedEarly = true, true

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -205,7 +206,7 @@ func TestConfirmHome(t *testing.T) {
 	nothing := func(context.Context, kernel.Tx) error { return nil }
 	_, err := s.call("c", "GET")
 	wantCode(t, err, "object_moving")
-	wantCode(t, s.Update(t.Context(), "c", "", nothing), "object_moving")
+	wantCode(t, s.Update(t.Context(), "c", "", model.Normal, nothing), "object_moving")
 	if err := s.View(t.Context(), "c", nothing); err != nil {
 		t.Error(err)
 	}

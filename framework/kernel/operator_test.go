@@ -385,12 +385,12 @@ func TestUpdateLarge(t *testing.T) {
 			return nil
 		}
 	}
-	wantKind(t, s.Update(t.Context(), "a", "", fill(100)), errs.TooLarge)
-	wantKind(t, s.UpdateLarge(t.Context(), "a", "", fill(1000)), errs.TooLarge)
+	wantKind(t, s.Update(t.Context(), "a", "", model.Normal, fill(100)), errs.TooLarge)
+	wantKind(t, s.UpdateLarge(t.Context(), "a", "", model.Normal, fill(1000)), errs.TooLarge)
 	s.mustCount(t, "a", "GET")
 
 	var writer <-chan outcome
-	err := s.UpdateLarge(t.Context(), "a", "", func(ctx context.Context, tx kernel.Tx) error {
+	err := s.UpdateLarge(t.Context(), "a", "", model.Normal, func(ctx context.Context, tx kernel.Tx) error {
 		if err := tx.Set("count", []byte("41")); err != nil {
 			return err
 		}
@@ -416,7 +416,7 @@ func TestEmptyUpdateCommitsNothing(t *testing.T) {
 		}
 	})
 	s.put(t, "c", counter)
-	if err := s.Update(t.Context(), "c", "", func(context.Context, kernel.Tx) error { return nil }); err != nil {
+	if err := s.Update(t.Context(), "c", "", model.Normal, func(context.Context, kernel.Tx) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 }

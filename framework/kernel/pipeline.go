@@ -30,6 +30,7 @@ type pending struct {
 	created    func() // see Instances.Admit; nil unless the commit creates an instance
 	replicates bool   // the commit goes to Options.Replicate
 	dueChanged bool   // the commit changes the object's due time
+	clears     bool   // the commit ends the object's incarnation
 	wakesJobs  bool   // see the function of that name
 	timelines  string // the object's timelines after this commit
 }

@@ -10,9 +10,11 @@ import (
 
 // UpdateLarge is like Update, but for state changes that are too large for a call's limits. fn runs on a snapshot and holds only the write
 // lock, so reads continue until the commit is submitted. The commit, including its history, must fit in one message to storage (128 MiB).
-func (d *Dispatcher) UpdateLarge(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (err error) {
+func (d *Dispatcher) UpdateLarge(
+	ctx context.Context, name id.Object, requestID string, overrides model.Condition, fn TxFunc,
+) (err error) {
 	tx := &transaction{requestID: requestID, large: true}
-	guard := d.editGuard()
+	guard := d.editGuard(overrides)
 	_, err = d.between(ctx, name, true, 2*d.Limits.MaxTime, func(_ context.Context, o *object) (*pending, error) {
 		if err := guard(o); err != nil {
 			return o.latest, err

@@ -76,6 +76,10 @@ type Status struct {
 	Warm    bool // the state is in memory
 	Retries int  // number of calls rerun after a conflict since the station started
 	Usage   Usage
+
+	Condition Condition // the reasons that are known without loading the object
+	// MemoryIsIntact is set if storage has lost state that is still in memory. An eviction or a restart drops it.
+	MemoryIsIntact bool
 }
 
 // Usage is the amount of an object's data that counts toward its limits.

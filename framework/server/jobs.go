@@ -43,7 +43,7 @@ func (s *Server) attachScheduler() {
 	courier := &scheduler.Courier{Kernel: s.Kernel, Instances: s.Instances, AwaitBackups: s.Backups.AwaitCuts}
 	switch {
 	case s.member != nil:
-		courier.Connect(s.peers, s.Cluster.Home, s.member.Replicator.AwaitReplica)
+		courier.Connect(s.peers, s.Cluster.Home, s.member.Replicator.AwaitReplicaUnlessJoining)
 	case s.shared != nil: // the database has replicated each commit
 		courier.Connect(s.peers, s.Cluster.Home, func(context.Context, id.Object) error { return nil })
 	}

@@ -63,7 +63,8 @@ func TestNoEffectsWithoutLease(t *testing.T) {
 	}}
 	c.Scripts = dir
 	store := &memoryStore{storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
-	s, err := open(t.Context(), c, store, noPlugins{})
+	served := withLosses(&c, store)
+	s, err := open(t.Context(), c, served, noPlugins{})
 	must(err)
 	defer s.Close()
 	call := func(method string) string {

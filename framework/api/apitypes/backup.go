@@ -4,9 +4,10 @@ import "github.com/dbbasic/station/sdk/id"
 
 // RestoreEvent is an event in the response to a restore. The last event has either Result or Error.
 type RestoreEvent struct {
-	Saving bool `json:"saving,omitzero"` // the station is still saving the objects that it will replace
-	Done   int  `json:"done"`            // number of objects saved or restored so far
-	Total  int  `json:"total"`           // number of objects to restore
+	Saving      bool `json:"saving,omitzero"`      // the station is still saving the objects that it will replace
+	Replicating bool `json:"replicating,omitzero"` // the objects are restored, and other stations are copying them
+	Done        int  `json:"done"`                 // number of objects saved, restored or replicated so far
+	Total       int  `json:"total"`                // number of objects to restore
 
 	Preview *RestoreResult `json:"preview,omitzero"` // what a dry run would return; only in the first event
 	Result  *RestoreResult `json:"result,omitzero"`

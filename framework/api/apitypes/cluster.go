@@ -51,6 +51,9 @@ type Station struct {
 	IsSyncing      bool           `json:"is_syncing"`            // the station is still catching up after startup
 	CopiedBytes    int64          `json:"copied_bytes,omitzero"` // copied or verified since startup, except for ordinary replication
 	LagSeconds     float64        `json:"lag_seconds"`           // age of the oldest change that this station has not yet replicated
+
+	Backlog int    `json:"backlog,omitzero"` // objects and instances that must replicate before this station's moves
+	Stalled string `json:"stalled,omitzero"` // why this station cannot hand over its objects, and what to do
 }
 
 // StationMetrics reports the load on a station's machine.

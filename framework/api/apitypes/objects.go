@@ -132,10 +132,12 @@ type SourceError struct {
 type ObjectStatus struct {
 	OK
 	ObjectID  id.Object  `json:"object_id"`
-	Running   bool       `json:"running"` // a call is running or waiting
-	Queued    int        `json:"queued"`  // waiting calls
-	Warm      bool       `json:"warm"`    // the state is in memory
-	Retries   int        `json:"retries"` // calls retried because of a concurrent write, since the station started
+	Running   bool       `json:"running"`         // a call is running or waiting
+	Queued    int        `json:"queued"`          // waiting calls
+	Warm      bool       `json:"warm"`            // the state is in memory
+	Retries   int        `json:"retries"`         // calls retried because of a concurrent write, since the station started
+	Condition string     `json:"condition"`       // normal, frozen, state_lost or restore_unfinished
+	Remedy    string     `json:"remedy,omitzero"` // what to do about the condition; omitted if that is normal
 	Home      id.Station `json:"home"`
 	HomeSince Time       `json:"home_since,omitzero"`
 	Replicas  []Replica  `json:"replicas"` // one entry for each of the other stations

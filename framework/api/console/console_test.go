@@ -50,8 +50,8 @@ func TestSize(t *testing.T) {
 	if docs >= 40_000 {
 		t.Errorf("gzipped size of the documentation's assets: got %d bytes, want less than 40,000", docs)
 	}
-	if total >= 292_000 {
-		t.Errorf("gzipped size: got %d bytes, want less than 292,000", total)
+	if total >= 293_000 {
+		t.Errorf("gzipped size: got %d bytes, want less than 293,000", total)
 	}
 }
 

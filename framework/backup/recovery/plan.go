@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/backup/logship"
 	"github.com/dbbasic/station/framework/backup/schedule"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // Source is the content of a destination at one moment.
@@ -54,15 +56,82 @@ type Plan struct {
 	source *Source
 	at     time.Time
 	log    *logship.Log // nil if the backup has none
+	choice string       // explains the choice between a degraded backup and an intact one; empty if there was none
 }
 
-// Plan selects what is needed to recover a time, or the latest state if at is zero. If id is not empty, it names the backup to start
-// from. Plan refuses a log with a gap or a fork, and does not guess which of two stations is meant.
-func (s *Source) Plan(ctx context.Context, id string, at time.Time) (*Plan, error) {
-	b, err := s.choose(id, at)
+// Plan selects what is needed to recover a time, or the latest state if at is zero. It refuses a log with a gap or a
+// fork, and does not guess which of two stations is meant.
+//
+// If backupID is set, it names the backup to start from. Otherwise, Plan avoids a degraded backup if an older one and
+// the log have the same changes without the loss.
+func (s *Source) Plan(ctx context.Context, backupID string, at time.Time) (*Plan, error) {
+	b, err := s.choose(backupID, at)
 	if err != nil {
 		return nil, s.withChoices(err)
 	}
+	p, err := s.planFrom(ctx, b, at)
+	older, exists := s.intactBefore(b)
+	if backupID != "" || !exists {
+		return p, err
+	}
+	intact, unusable := s.planIntact(ctx, older, b, at)
+	switch {
+	case unusable != nil && err != nil:
+		return nil, err
+	case unusable != nil:
+		cause, _, _ := strings.Cut(unusable.Error(), "\n") // the advice is for a recovery from that backup
+		p.choice = fmt.Sprintf("the intact backup %s could not be used instead: %s", older.ID, cause)
+		return p, nil
+	case err == nil: // the log does not have the settings and secrets, which may have changed in between
+		intact.Machine.Settings = p.Machine.Settings
+		intact.Machine.Env = p.Machine.Env
+	}
+	intact.choice = "the newest backup is degraded, so the recovery started from the intact backup " + older.ID
+	return intact, nil
+}
+
+// intactBefore returns the newest good backup whose log continues through a degraded one.
+func (s *Source) intactBefore(degraded schedule.Backup) (_ schedule.Backup, exists bool) {
+	if degraded.State != schedule.Degraded || degraded.Log.Stream == "" || s.bucket == nil {
+		return schedule.Backup{}, false
+	}
+	for _, b := range s.listing.Backups {
+		if b.State == schedule.Good && b.Log.Stream == degraded.Log.Stream && b.Log.Last <= degraded.Log.Last {
+			return b, true
+		}
+	}
+	return schedule.Backup{}, false
+}
+
+// planIntact plans a recovery from an older backup, and reads all that it needs, because a recovery that has begun to
+// fill storage can no longer fall back to the degraded one.
+func (s *Source) planIntact(ctx context.Context, older, degraded schedule.Backup, at time.Time) (*Plan, error) {
+	p, err := s.planFrom(ctx, older, at)
+	if err != nil {
+		return nil, err
+	}
+	if older.Log.First+p.log.Len() <= degraded.Log.Last {
+		return nil, errors.New("its log ends before the degraded backup")
+	}
+	image, err := s.reader.Open(ctx, older.ID)
+	if err != nil {
+		return nil, err
+	}
+	defer image.Close() //nolint:errcheck // read-only
+	_, _, err = backup.ReadImage(image, func(_ id.Object, export io.Reader) error {
+		_, err := io.Copy(io.Discard, export)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	skip := func(logship.Record) error { return nil }
+	_, err = p.log.Read(ctx, p.Machine.LogKey, skip, func(int) {})
+	return p, err
+}
+
+// planFrom plans a recovery from a given backup.
+func (s *Source) planFrom(ctx context.Context, b schedule.Backup, at time.Time) (*Plan, error) {
 	p := &Plan{Backup: b, source: s, at: at}
 	content, err := s.reader.Open(ctx, b.ID)
 	if err != nil {
@@ -84,17 +153,20 @@ func (s *Source) Plan(ctx context.Context, id string, at time.Time) (*Plan, erro
 	return p, p.explain(err)
 }
 
-func (s *Source) choose(id string, at time.Time) (schedule.Backup, error) {
+func (s *Source) choose(backupID string, at time.Time) (schedule.Backup, error) {
 	usable := slices.DeleteFunc(slices.Clone(s.listing.Backups), func(b schedule.Backup) bool {
 		if !at.IsZero() && (b.Time.After(at) || b.Log.Time.After(at)) {
 			return true
 		}
-		return b.ID != id && (id != "" || b.State == schedule.Incomplete && b.Log.Stream == "")
+		if backupID != "" {
+			return b.ID != backupID
+		}
+		return b.State == schedule.Incomplete && b.Log.Stream == ""
 	})
 	switch {
 	case len(usable) == 0:
 		return schedule.Backup{}, errors.New("there is no complete backup that matches --at and --backup")
-	case id == "" && s.listing.Unreadable != nil:
+	case backupID == "" && s.listing.Unreadable != nil:
 		return schedule.Backup{}, errors.New(s.listing.Unreadable[0])
 	}
 	chosen := usable[0]
@@ -149,6 +221,9 @@ func (p *Plan) warnings(reached time.Time) (all []string) {
 	}
 	if p.log == nil || !p.at.IsZero() || all != nil {
 		all = append(all, `tokens and sessions that were revoked after the recovered time are valid again; check "station token ls"`)
+	}
+	if p.choice != "" {
+		all = append(all, p.choice)
 	}
 	return all
 }

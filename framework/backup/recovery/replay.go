@@ -19,6 +19,7 @@ import (
 	"github.com/dbbasic/station/framework/backup"
 	"github.com/dbbasic/station/framework/backup/logship"
 	"github.com/dbbasic/station/framework/internal/reserved"
+	"github.com/dbbasic/station/framework/services/losses"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -78,7 +79,7 @@ func (p *Plan) Run(ctx context.Context, store Store, data string, progress Progr
 	if manifest.Inconsistent && p.log == nil {
 		result.Warnings = append(result.Warnings, "the backup is inconsistent, so messages between objects may be lost or repeated")
 	}
-	if len(r.store.list) > 0 {
+	if inherited, _ := r.losses.Polled(); len(inherited) > 0 {
 		result.Warnings = append(result.Warnings,
 			`the backup lacks data that the old server could not read, as "station health" will show; an earlier --at may have it`)
 	}
@@ -101,7 +102,8 @@ func (c *counter) Write(b []byte) (int, error) {
 // The log starts before the backup, so an export may already include some commits. It may even be of a later object with the same ID.
 // The commits then do not fit, but the log also has the removal of their object, and everything after it.
 type replay struct {
-	store   *Ledger
+	store   Store
+	losses  *losses.Ledger // replaces the store for imports and commits, which may end a loss
 	data    string
 	station id.Station
 	uploads map[[2]string]string // the new ID of an upload, by object and old ID
@@ -121,7 +123,8 @@ type refusal struct {
 
 func newReplay(store Store, data string) *replay {
 	return &replay{
-		store:    &Ledger{store: store, file: filepath.Join(data, lossesFile)},
+		store:    store,
+		losses:   losses.Open(store, data),
 		data:     data,
 		uploads:  map[[2]string]string{},
 		imported: map[id.Object]storage.ObjectInfo{},
@@ -140,7 +143,7 @@ func (r *replay) importImage(ctx context.Context, image io.Reader) (backup.Manif
 	imports, ctx := errgroup.WithContext(ctx)
 	imports.SetLimit(maxImports)
 	store := func(object id.Object, export io.Reader) error {
-		info, err := r.store.Import(ctx, object, export)
+		info, err := r.losses.Import(ctx, object, export)
 		mu.Lock()
 		defer mu.Unlock()
 		if err == nil {
@@ -170,9 +173,9 @@ func (r *replay) importImage(ctx context.Context, image io.Reader) (backup.Manif
 		}
 	}
 	for _, l := range meta.Losses {
-		r.store.list = append(r.store.list, inherited{l, r.imported[l.Object].Incarnation})
+		r.losses.Add(losses.Inherited{Loss: l, Incarnation: r.imported[l.Object].Incarnation})
 	}
-	return manifest, r.store.save(r.store.list)
+	return manifest, r.losses.Save()
 }
 
 func (r *replay) applyTips(manifest *backup.Manifest, tips map[id.Object]backup.Tip) {
@@ -196,14 +199,14 @@ func (r *replay) applyTips(manifest *backup.Manifest, tips map[id.Object]backup.
 func (r *replay) apply(ctx context.Context, record logship.Record) error {
 	switch record.Kind {
 	case logship.Upload:
-		u, err := r.store.store.WriteFile(ctx, record.Object, record.Content)
+		u, err := r.store.WriteFile(ctx, record.Object, record.Content)
 		r.uploads[[2]string{string(record.Object), record.Name}] = u.ID
 		r.size += u.Size
 		return err
 	case logship.Import:
 		err := r.remove(ctx, record.Object)
 		if err == nil {
-			r.imported[record.Object], err = r.store.Import(ctx, record.Object, record.Content)
+			r.imported[record.Object], err = r.losses.Import(ctx, record.Object, record.Content)
 		}
 		return err
 	case logship.File:
@@ -261,7 +264,7 @@ func (r *replay) commit(ctx context.Context, c storage.Commit, at time.Time) err
 func (r *replay) dropUploads(ctx context.Context, c *storage.Commit) (err error) {
 	for _, f := range c.Files {
 		if f.Upload != "" {
-			err = cmp.Or(err, r.store.store.DropUpload(ctx, c.Object, f.Upload))
+			err = cmp.Or(err, r.store.DropUpload(ctx, c.Object, f.Upload))
 		}
 	}
 	return err
@@ -288,7 +291,7 @@ func (r *replay) flush() error {
 		return nil
 	}
 	results := make(chan []error, 1)
-	r.store.Begin(r.batch, func(all []error) { results <- all })
+	r.losses.Begin(r.batch, func(all []error) { results <- all })
 	for i, err := range <-results {
 		object := r.batch[i].Object
 		switch {
@@ -318,7 +321,7 @@ func (r *replay) remove(ctx context.Context, object id.Object) error {
 	}
 	delete(r.imported, object)
 	delete(r.refused, object)
-	info, err := storage.FindObject(ctx, r.store.store.Objects, object)
+	info, err := storage.FindObject(ctx, r.store.Objects, object)
 	if err != nil || info.Sequence == 0 {
 		return err
 	}

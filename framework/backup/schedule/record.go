@@ -27,6 +27,8 @@ type record struct {
 
 	Displaced time.Time `json:"displaced,omitzero"` // the time of the newest backup that was deleted to make room; see isShort
 
+	EndAccepted bool `json:"end_accepted,omitzero"` // the operator has accepted that no station makes backups
+
 	TookOver time.Time `json:"took_over,omitzero"` // the Options.TookOver that has been carried out
 	Unlocked time.Time `json:"unlocked,omitzero"`  // when that removed the repository's locks
 }
@@ -98,6 +100,7 @@ func (s *Scheduler) nextSeries(ctx context.Context, r record, backups []Backup) 
 	}
 	next := r
 	next.Series, next.Inherited = newSeries(), nil
+	next.EndAccepted = false
 	for i, series := range r.Inherited {
 		if listed[series] || len(r.Inherited)-i < recentSeries {
 			next.Inherited = append(next.Inherited, series)

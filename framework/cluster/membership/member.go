@@ -29,6 +29,7 @@ func (m *Member) Report(ctx context.Context) cluster.Report {
 	r := m.Load(ctx)
 	progress := m.Replicator.SyncProgress()
 	r.Syncing, r.Copied, r.Replicas = !progress.Done, progress.Bytes, m.Replicator.Status()
+	r.CaughtUp = progress.LagBytes
 	r.Lags = map[id.Station]time.Duration{}
 	for station, lag := range m.Replicator.Lag() {
 		r.Lags[station] = lag.Time
@@ -122,6 +123,11 @@ func (m *Member) Remove(ctx context.Context, station id.Station, force bool) ([]
 // AcceptIncomplete implements Cluster.
 func (m *Member) AcceptIncomplete(ctx context.Context, only id.Object) []storage.Loss {
 	return m.Replicator.AcceptIncomplete(ctx, only)
+}
+
+// AwaitReplicas implements Cluster.
+func (m *Member) AwaitReplicas(ctx context.Context, objects []id.Object, progress func(done int)) error {
+	return m.Replicator.AwaitReplicas(ctx, objects, progress)
 }
 
 // Recover implements Cluster.

@@ -48,7 +48,10 @@ type Cluster interface {
 	AwaitHome(ctx context.Context, object id.Object) error
 	// Placement returns an object's home and the lag of each of the object's replicas.
 	Placement(ctx context.Context, object id.Object) Placement
-	// Move changes an object's home, and returns once the new home is running the object.
+	// AwaitReplicas waits, for as long as that makes progress, until a failover would keep the objects' commits so far.
+	// It returns at once if there are no replicas. progress receives the number of objects that are done.
+	AwaitReplicas(ctx context.Context, objects []id.Object, progress func(done int)) error
+	// Move changes an object's home, and returns once the new home is running the object. ctx need not have a deadline.
 	Move(ctx context.Context, m Move) (Moved, error)
 	// Drain makes a station hand over its objects and stop accepting new ones; undo reverses this. It returns immediately.
 	Drain(ctx context.Context, station id.Station, undo bool) error

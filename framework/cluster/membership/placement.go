@@ -7,6 +7,7 @@ import (
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -62,6 +63,8 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 	if _, known := m.Node.Registry.Station(station); !known {
 		return registry.NoSuchStation(station)
 	}
+	ctx, cancel := context.WithTimeout(ctx, model.MaxLoadWait+m.MaxCallTime)
+	defer cancel()
 	for first := (replication.Head{}); ; {
 		l, _ := m.Node.Registry.Ownership(object)
 		at := m.Replicator.Positions(ctx, object)

@@ -134,3 +134,6 @@ func (s *Standalone) AddMetrics(*metrics.Page) {}
 func errNoSuchPeer(station id.Station) error {
 	return errs.New(errs.NotFound, "no_such_station", "There is no station %q, because this station is not in a cluster.", station)
 }
+
+// AwaitReplicas implements Cluster.
+func (s *Standalone) AwaitReplicas(context.Context, []id.Object, func(int)) error { return nil }

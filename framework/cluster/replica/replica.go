@@ -60,6 +60,16 @@ func (s Status) Of(script id.Object) Condition {
 	return s.Default
 }
 
+// CodeBehind is the error code for a replica that has not caught up.
+const CodeBehind = "replica_behind"
+
+// Handover is a planned change of home.
+type Handover struct {
+	From, To id.Station
+	Scripts  []id.Object
+	Progress func(left int) // receives the number of objects and instances that To is known to lack
+}
+
 // Removal is the plan to remove a station from the cluster.
 type Removal struct {
 	Station   id.Station

@@ -96,7 +96,7 @@ func (c *Replicator) applyOnce(ctx context.Context, a *application) error {
 		}
 		q.Cursor = page.Next
 	}
-	return c.Dispatch.Update(ctx, a.Object, "", a.apply)
+	return c.Dispatch.Update(ctx, a.Object, "", model.LostState, a.apply)
 }
 
 // application is one attempt to apply a conflict.

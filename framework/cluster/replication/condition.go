@@ -29,7 +29,6 @@ const stuckTime = 15 * time.Second
 type findings struct {
 	writable   bool
 	losses     []storage.Loss
-	local      []storage.Loss                  // the losses that were not inherited
 	faults     map[id.Object]replica.Condition // the scripts that are damaged, or whose files are refused
 	incomplete []id.Object                     // sorted
 	status     replica.Status
@@ -75,9 +74,9 @@ func (c *Replicator) Status() replica.Status {
 }
 
 // review updates the findings and saves the ledger. Run calls it at each tick.
-func (c *Replicator) review(ctx context.Context) {
+func (c *Replicator) review() {
 	usual := replica.Condition{Unwritable: !c.Writable()}
-	c.findFaults(ctx, !usual.Unwritable)
+	c.findFaults(!usual.Unwritable)
 	exceptions := map[id.Object]replica.Condition{}
 	var incomplete []id.Object
 	for script := range c.Registry.Ownerships() {
@@ -112,20 +111,16 @@ func (c *Replicator) hasData() bool {
 }
 
 // findFaults determines which replicas are damaged or cannot be written.
-func (c *Replicator) findFaults(ctx context.Context, writable bool) {
-	ctx, cancel := context.WithTimeout(ctx, tick)
-	defer cancel()
-	local, err := c.Ledger.store.Losses(ctx)
+func (c *Replicator) findFaults(writable bool) {
+	all, local := c.Losses.Polled()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil { // otherwise storage is down, which health reports, and the earlier losses still apply
-		c.found.local, c.found.losses = local, c.Ledger.withInherited(local)
-	}
+	c.found.losses = all
 	faults := map[id.Object]replica.Condition{}
 	for _, loss := range c.found.losses {
 		faults[loss.Object.Script()] = replica.Condition{Damaged: true}
 	}
-	for _, loss := range c.found.local {
+	for _, loss := range local {
 		faults[loss.Object.Script()] = replica.Condition{Damaged: true, DamagedLocally: true}
 	}
 	note := func(object id.Object, err error) {
@@ -180,7 +175,7 @@ func (c *Replicator) completeFrom(home id.Station) (err error) {
 	return err
 }
 
-// listMissing tells the ledger which of a script's objects the home has and this station lacks entirely.
+// listMissing tells the ledger which of a script's objects this station lacks, entirely or in part.
 func (c *Replicator) listMissing(home id.Station, script id.Object, head Head) (err error) {
 	theirs := heads{}
 	if head.Instances {
@@ -192,7 +187,7 @@ func (c *Replicator) listMissing(home id.Station, script id.Object, head Head) (
 	theirs[script] = head.CommitID
 	var missing []id.Object
 	for object, at := range theirs {
-		if at.Position > 0 && c.objectState(object).at.Position == 0 {
+		if at.Position > 0 && c.objectState(object).at != at {
 			missing = append(missing, object)
 		}
 	}

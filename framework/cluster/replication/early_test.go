@@ -32,7 +32,7 @@ func testRequestBeforeScan(t *testing.T) {
 	fresh := replication.New(replication.Options{
 		Station: "s2", Folder: t.TempDir(), Registry: s2.registry,
 		Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, RPC: rpc.New("s2", s2.send), Log: slog.New(slog.DiscardHandler),
-		Policy: s2.Policy, Ledger: s2.Ledger, Writable: s2.Writable,
+		Policy: s2.Policy, Ledger: s2.Ledger, Losses: s2.Losses, Writable: s2.Writable,
 	})
 	requested := make(chan struct{}, 1)
 	n.mu.Lock()

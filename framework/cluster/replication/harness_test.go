@@ -25,6 +25,7 @@ import (
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/services/dataedit"
+	"github.com/dbbasic/station/framework/services/losses"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -102,11 +103,15 @@ func (*disk) Up() bool { return true }
 // ledgerDisk is the storage that the kernel uses.
 type ledgerDisk struct {
 	*disk
-	ledger *replication.Ledger
+	ledger *losses.Ledger
 }
 
 func (d ledgerDisk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
 	return d.ledger.Load(ctx, object)
+}
+
+func (d ledgerDisk) Begin(commits []storage.Commit, done func([]error)) {
+	d.ledger.Begin(commits, done)
 }
 
 // noScript is a placeholder program. In these tests, objects change only through operator edits.
@@ -173,9 +178,10 @@ func (n *network) join(name id.Station) *station {
 	}
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience // a large commit can take many seconds on a busy machine
-	ledger := replication.OpenLedger(filepath.Join(n.t.TempDir(), "replicas.json"), s.disk)
+	lost := losses.Open(s.disk, n.t.TempDir())
+	ledger := replication.OpenLedger(filepath.Join(n.t.TempDir(), "replicas.json"), lost)
 	s.Dispatcher = kerneltest.New(n.t, kernel.Options{
-		Station: name, Store: ledgerDisk{s.disk, ledger}, Clock: hlc.NewClock(n.now, boot.High),
+		Station: name, Store: ledgerDisk{s.disk, lost}, Clock: hlc.NewClock(n.now, boot.High),
 		Log: log, Limits: limits, Boot: boot.Number,
 		StartEpoch: func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
@@ -183,7 +189,7 @@ func (n *network) join(name id.Station) *station {
 	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
 		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, RPC: rpc.New(name, s.send), Log: log,
-		Ledger: ledger, Writable: func() bool { return true },
+		Ledger: ledger, Losses: lost, Writable: func() bool { return true },
 		Policy: func(id.Object) (*instance.Policy, error) { return nil, nil },
 	})
 	s.serve = s.RPC.Serve
@@ -194,6 +200,7 @@ func (n *network) join(name id.Station) *station {
 	var tasks sync.WaitGroup
 	tasks.Go(func() { s.registry.Run(ctx) })
 	tasks.Go(func() { s.Run(ctx) })
+	tasks.Go(func() { lost.Run(ctx) })
 	n.t.Cleanup(func() {
 		cancel()
 		tasks.Wait()

@@ -1,54 +1,47 @@
 package replication
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/dbbasic/station/framework/services/losses"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// LedgerStore is the part of storage that a Ledger extends.
-type LedgerStore interface {
-	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
-	Load(ctx context.Context, object id.Object) (storage.Object, error)
-	Losses(ctx context.Context) ([]storage.Loss, error)
-	AcceptLosses(ctx context.Context, object id.Object) (int, error)
-}
-
-// Ledger is a file with the facts about this station's replicas that storage cannot know: which are complete, and which were copied from a
-// damaged replica. A cluster member must call its Load, Losses and AcceptLosses in place of storage's. It is safe for concurrent use.
+// Ledger is a file that records which of this station's replicas are complete. It is safe for concurrent use.
 type Ledger struct {
-	file  string
-	store LedgerStore
+	file   string
+	losses *losses.Ledger
 
 	saving sync.Mutex  // held while the file is written; taken before mu
 	saved  *ledgerFile // nil until the file exists
 	exists atomic.Bool // saved is not nil
 
 	mu      sync.Mutex
-	now     ledgerFile // a script in missing is incomplete, whatever this says
+	now     ledgerFile // a script in missing or required is incomplete, whatever this says
 	unsaved bool
 	missing map[id.Object]map[id.Object]bool // for each script, the set of objects whose copy has not finished
+
+	// required has, for each script, the objects that must catch up again, each with the number of its requirement.
+	required        map[id.Object]map[id.Object]uint64
+	lastRequirement uint64
 }
 
 type ledgerFile struct {
-	CaughtUp bool                        `json:"caught_up"` // the scripts that are not in Complete are complete
-	Complete map[id.Object]bool          `json:"complete"`
-	HasData  bool                        `json:"has_data"` // storage has data of at least one object
-	Losses   map[id.Object]inheritedLoss `json:"losses"`
+	CaughtUp bool               `json:"caught_up"` // the scripts that are not in Complete are complete
+	Complete map[id.Object]bool `json:"complete"`
+	HasData  bool               `json:"has_data"` // storage has data of at least one object
+
+	// Losses is where version 0.3.0 kept the inherited losses. They are only read.
+	Losses map[id.Object]losses.Inherited `json:"losses,omitempty"`
 }
 
 func (f *ledgerFile) isComplete(script id.Object) bool {
@@ -56,16 +49,16 @@ func (f *ledgerFile) isComplete(script id.Object) bool {
 	return complete || !listed && f.CaughtUp
 }
 
-// inheritedLoss is a loss that a replica has because of its source. Like a loss in storage, it ends with the stored incarnation.
-type inheritedLoss struct {
-	storage.Loss
-	Incarnation uint64
-}
-
-// OpenLedger reads a ledger. If the file is unreadable, the ledger reports that as a loss, and all replicas count as incomplete.
-func OpenLedger(file string, store LedgerStore) *Ledger {
-	l := &Ledger{file: file, store: store, missing: map[id.Object]map[id.Object]bool{}, unsaved: true}
-	l.now = ledgerFile{Complete: map[id.Object]bool{}, Losses: map[id.Object]inheritedLoss{}}
+// OpenLedger reads a ledger. If the file is unreadable, it adds a loss, and all replicas count as incomplete.
+func OpenLedger(file string, lost *losses.Ledger) *Ledger {
+	l := &Ledger{
+		file:     file,
+		losses:   lost,
+		now:      ledgerFile{Complete: map[id.Object]bool{}},
+		unsaved:  true,
+		missing:  map[id.Object]map[id.Object]bool{},
+		required: map[id.Object]map[id.Object]uint64{},
+	}
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return l
@@ -76,13 +69,15 @@ func OpenLedger(file string, store LedgerStore) *Ledger {
 		err = json.Unmarshal(text, l.saved)
 	}
 	if err != nil {
-		what := fmt.Sprintf("%s, which records the losses that were copied from other stations, is unreadable (%v)", file, err)
-		l.now.Losses[""] = inheritedLoss{Loss: storage.Loss{Since: time.Now(), What: what}}
+		l.saved = &ledgerFile{}
+		lost.Add(losses.Unreadable(file, err))
 		return l
 	}
-	l.now.CaughtUp, l.now.HasData, l.unsaved = l.saved.CaughtUp, l.saved.HasData, false
+	l.now.CaughtUp = l.saved.CaughtUp
+	l.now.HasData = l.saved.HasData
 	maps.Copy(l.now.Complete, l.saved.Complete)
-	maps.Copy(l.now.Losses, l.saved.Losses)
+	lost.Add(slices.Collect(maps.Values(l.saved.Losses))...)
+	l.unsaved = len(l.saved.Losses) > 0
 	return l
 }
 
@@ -105,6 +100,9 @@ func (l *Ledger) saveUnless(isEnough func(saved *ledgerFile) bool) error {
 	defer l.saving.Unlock()
 	if l.saved != nil && isEnough(l.saved) {
 		return nil
+	}
+	if err := l.losses.Save(); err != nil { // until then, this file may have their only record
+		return err
 	}
 	f, unsaved := l.snapshot()
 	if !unsaved {
@@ -131,8 +129,12 @@ func (l *Ledger) snapshot() (_ *ledgerFile, unsaved bool) {
 		return nil, false
 	}
 	f := l.now
-	f.Complete, f.Losses, l.unsaved = maps.Clone(f.Complete), maps.Clone(f.Losses), false
+	f.Complete = maps.Clone(f.Complete)
+	l.unsaved = false
 	for script := range l.missing {
+		f.Complete[script] = false
+	}
+	for script := range l.required {
 		f.Complete[script] = false
 	}
 	return &f, true
@@ -163,7 +165,7 @@ func (l *Ledger) begin(scripts []id.Object, held map[id.Object]bool) {
 func (l *Ledger) isComplete(script id.Object) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.now.isComplete(script) && l.missing[script] == nil
+	return l.now.isComplete(script) && l.missing[script] == nil && l.required[script] == nil
 }
 
 // knowsMissing reports whether missing has all that a script's replica needs to become complete.
@@ -188,6 +190,7 @@ func (l *Ledger) setComplete(script id.Object) {
 		l.change(func() {
 			l.now.Complete[script] = true
 			delete(l.missing, script)
+			delete(l.required, script)
 		})
 	}
 }
@@ -213,7 +216,54 @@ func (l *Ledger) addMissing(object id.Object) {
 // beginCopy durably makes an object's script incomplete until endCopy. Call it before the replica is emptied or receives its first part.
 func (l *Ledger) beginCopy(object id.Object) error {
 	l.change(func() { l.addMissing(object) })
-	return l.saveUnless(func(saved *ledgerFile) bool { return !saved.isComplete(object.Script()) })
+	return l.saveIncomplete(object.Script())
+}
+
+// saveIncomplete is like save, but does nothing if the file already says that a script is incomplete.
+func (l *Ledger) saveIncomplete(script id.Object) error {
+	return l.saveUnless(func(saved *ledgerFile) bool { return !saved.isComplete(script) })
+}
+
+// require keeps an object's script incomplete until a catch-up of the object that begins later has finished. It
+// reports false if the script's copy has already finished, so that a stream of requirements cannot postpone the end.
+//
+// A restart forgets the requirement, but not that the script is incomplete. All objects that differ are then copied.
+func (l *Ledger) require(object id.Object) (bool, error) {
+	script := object.Script()
+	l.mu.Lock()
+	if l.now.isComplete(script) && l.missing[script] == nil {
+		l.mu.Unlock()
+		return false, nil
+	}
+	if l.required[script] == nil {
+		l.required[script] = map[id.Object]uint64{}
+		l.unsaved = true
+	}
+	l.lastRequirement++
+	l.required[script][object] = l.lastRequirement
+	l.mu.Unlock()
+	return true, l.saveIncomplete(script)
+}
+
+// beginCatchUp returns the function to call after an object has caught up with its home. That function ends the
+// object's requirement, unless it is newer than the catch-up.
+func (l *Ledger) beginCatchUp(object id.Object) (succeeded func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	covered := l.lastRequirement
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		left := l.required[object.Script()]
+		if left == nil || left[object] > covered {
+			return
+		}
+		delete(left, object)
+		if len(left) == 0 {
+			delete(l.required, object.Script())
+			l.unsaved = true
+		}
+	}
 }
 
 // endCopy records that an object's replica is whole.
@@ -228,11 +278,14 @@ func (l *Ledger) endCopy(object id.Object) {
 	}
 }
 
-// missingOf returns the sorted objects of a script whose copy has not finished.
+// missingOf returns the sorted objects that keep a script from being complete.
 func (l *Ledger) missingOf(script id.Object) []id.Object {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Sorted(maps.Keys(l.missing[script]))
+	all := slices.Collect(maps.Keys(l.missing[script]))
+	all = slices.AppendSeq(all, maps.Keys(l.required[script]))
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // update records whether storage has data. Once all existing scripts are complete, later ones are complete from their start.
@@ -244,107 +297,4 @@ func (l *Ledger) update(hasData, allComplete bool) {
 	if l.now.CaughtUp {
 		maps.DeleteFunc(l.now.Complete, func(_ id.Object, complete bool) bool { return complete })
 	}
-}
-
-// inherit durably adds a loss.
-func (l *Ledger) inherit(ctx context.Context, of storage.Loss) error {
-	loss := inheritedLoss{Loss: of}
-	if loss.Object != "" {
-		info, err := storage.FindObject(ctx, l.store.Objects, loss.Object)
-		if err != nil {
-			return err
-		}
-		loss.Incarnation = max(info.Incarnation, 1)
-	}
-	l.mu.Lock()
-	old, known := l.now.Losses[loss.Object]
-	if known && old.Incarnation == loss.Incarnation {
-		loss.Since, loss.What, loss.State = old.Since, old.What, old.State || loss.State
-	}
-	l.now.Losses[loss.Object], l.unsaved = loss, l.unsaved || loss != old
-	l.mu.Unlock()
-	return l.save()
-}
-
-// inherited returns an object's inherited loss, and reports whether it has one.
-func (l *Ledger) inherited(object id.Object) (inheritedLoss, bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	loss, known := l.now.Losses[object]
-	return loss, known
-}
-
-// refresh drops an object's inherited loss if it has ended.
-func (l *Ledger) refresh(ctx context.Context, object id.Object) {
-	if _, known := l.inherited(object); known && object != "" {
-		info, _ := storage.FindObject(ctx, l.store.Objects, object) // after an error, the loss stays
-		l.dropEnded(info)
-	}
-}
-
-// dropEnded drops an object's inherited loss if storage has a later incarnation.
-func (l *Ledger) dropEnded(info storage.ObjectInfo) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if loss, known := l.now.Losses[info.Object]; known && loss.Incarnation < info.Incarnation {
-		delete(l.now.Losses, info.Object)
-		l.unsaved = true
-	}
-}
-
-// Load is the method of storage.Storage, but also reports inherited losses.
-func (l *Ledger) Load(ctx context.Context, object id.Object) (storage.Object, error) {
-	o, err := l.store.Load(ctx, object)
-	l.dropEnded(o.ObjectInfo)
-	loss, _ := l.inherited(object)
-	o.LostState = o.LostState || loss.State
-	return o, err
-}
-
-// Losses is the method of storage.Storage, but also returns inherited losses.
-func (l *Ledger) Losses(ctx context.Context) ([]storage.Loss, error) {
-	local, err := l.store.Losses(ctx)
-	return l.withInherited(local), err
-}
-
-// withInherited returns storage's losses together with the inherited ones, sorted by object.
-func (l *Ledger) withInherited(local []storage.Loss) []storage.Loss {
-	all := slices.Clone(local)
-	l.mu.Lock()
-	inherited := maps.Clone(l.now.Losses)
-	l.mu.Unlock()
-	for i := range all {
-		all[i].State = all[i].State || inherited[all[i].Object].State
-		delete(inherited, all[i].Object)
-	}
-	for _, loss := range inherited {
-		all = append(all, loss.Loss)
-	}
-	slices.SortFunc(all, func(a, b storage.Loss) int { return strings.Compare(string(a.Object), string(b.Object)) })
-	return all
-}
-
-// AcceptLosses is the method of storage.Storage, but also ends inherited losses.
-func (l *Ledger) AcceptLosses(ctx context.Context, only id.Object) (int, error) {
-	count, err := l.store.AcceptLosses(ctx, only)
-	if err != nil {
-		return 0, err
-	}
-	accepted := map[id.Object]inheritedLoss{}
-	l.change(func() {
-		for object, loss := range l.now.Losses {
-			if only == "" || only == object {
-				accepted[object] = loss
-				delete(l.now.Losses, object)
-			}
-		}
-	})
-	if len(accepted) == 0 {
-		return count, nil
-	}
-	if err := l.save(); err != nil {
-		l.change(func() { maps.Copy(l.now.Losses, accepted) })
-		return 0, err
-	}
-	return max(count, len(accepted)), nil // an object may have both kinds of loss
 }

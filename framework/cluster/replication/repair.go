@@ -29,18 +29,15 @@ type backoff struct {
 }
 
 // scheduleRepairs starts the repairs that are due for the losses of the last review. It takes the previous schedule and returns the next.
-func (c *Replicator) scheduleRepairs(ctx context.Context, previous map[id.Object]backoff) map[id.Object]backoff {
+func (c *Replicator) scheduleRepairs(previous map[id.Object]backoff) map[id.Object]backoff {
 	c.mu.Lock()
 	losses, writable := c.found.losses, c.found.writable
 	c.mu.Unlock()
 	if !writable {
 		return previous
 	}
-	ctx, cancel := context.WithTimeout(ctx, tick)
-	defer cancel()
 	due := map[id.Object]backoff{}
 	for _, loss := range losses {
-		c.Ledger.refresh(ctx, loss.Object)
 		l, known := c.Registry.Ownership(loss.Object)
 		if !known || l.Home == c.Station || !l.IsOpen() {
 			continue
@@ -127,11 +124,7 @@ func (t *transfer) fetchLostVersions(ctx context.Context) ([]storage.Version, er
 	if _, err := q.readAll(ctx, t.Station, t.intactVersions); err != nil {
 		return nil, err
 	}
-	lost, err := q.readAll(ctx, t.from, t.remote.versions)
-	if hasCode(err, "unsupported_request") && !t.repairs { // a replica must be able to catch up with a home of version 0.2.0
-		return nil, nil
-	}
-	return lost, err
+	return q.readAll(ctx, t.from, t.remote.versions)
 }
 
 // readAll returns all pages of a station's versions, and adds their numbers to q.Except.

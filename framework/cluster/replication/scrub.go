@@ -93,9 +93,11 @@ func (c scrubber) awaitReview(ctx context.Context) error {
 		return known && !c.Status().Of(loss.Object.Script()).DamagedLocally
 	}
 	for {
-		losses, err := c.Ledger.store.Losses(ctx)
-		if err != nil || !slices.ContainsFunc(losses, isUnreported) {
+		if err := c.Losses.Poll(ctx); err != nil {
 			return err
+		}
+		if _, local := c.Losses.Polled(); !slices.ContainsFunc(local, isUnreported) {
+			return nil
 		}
 		if !timeutil.Sleep(ctx, tick) {
 			return ctx.Err()

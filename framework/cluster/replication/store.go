@@ -44,7 +44,7 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	for object, commits := range byObject {
 		all.Go(func() error {
 			epoch := lineage.Position(commits[len(commits)-1].Position).Epoch()
-			if !c.storeOne(ctx, object, commits, epoch) {
+			if !c.storeOne(ctx, from, object, commits, epoch) {
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				c.scheduleCatchUp(object, from, epoch)
@@ -55,13 +55,20 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	_ = all.Wait() // never fails: objects that were not stored are scheduled to catch up
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return storeResponse{Behind: c.pulls.behind[from], Full: !c.found.writable}, nil
+	status := c.found.status
+	return storeResponse{
+		Behind: c.pulls.behind[from],
+		Full:   !c.found.writable,
+		Sound:  status.IsFlawless() && !status.UnknownLoss && c.hasCompared(from),
+	}, nil
 }
 
 // storeOne stores commits for one object. epoch is the last commit's epoch. It returns false if the replica has to catch
 // up.
-func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
-	if wait, catchesUp := c.isCatchingUp(object, epoch); wait != nil {
+func (c *Replicator) storeOne(
+	ctx context.Context, home id.Station, object id.Object, commits []storage.Commit, epoch uint64,
+) bool {
+	if wait, catchesUp := c.isCatchingUp(object, home, epoch); wait != nil {
 		select {
 		case <-wait:
 		case <-time.After(holdTimeout):
@@ -89,14 +96,17 @@ func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []s
 // isCatchingUp reports whether an object is catching up. If so, it makes sure that the catch-up also fetches the home's
 // latest commits, which belong to epoch. During the final attempt it instead returns a channel for new commits to wait
 // on; see catchUpOne.
-func (c *Replicator) isCatchingUp(object id.Object, epoch uint64) (end <-chan struct{}, catchesUp bool) {
+func (c *Replicator) isCatchingUp(
+	object id.Object, home id.Station, epoch uint64,
+) (end <-chan struct{}, catchesUp bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := c.pulls.wanted[object]
 	if w == nil {
 		return nil, false
 	}
-	w.again, w.epoch = w.again || w.last == nil, max(w.epoch, epoch)
+	w.again = w.again || w.last == nil
+	c.pulls.follow(w, home, epoch)
 	return w.last, true
 }
 
@@ -150,7 +160,7 @@ func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole
 
 // commitIDAfter returns the ID of c, given the timeline of the preceding commit.
 func commitIDAfter(run uint64, c *storage.Commit) lineage.CommitID {
-	if c.Timelines == "" {
+	if c.Timelines == "" && run != 0 { // a restored object has no timelines yet, and CommitIDAt then uses its epoch
 		return lineage.CommitID{Position: lineage.Position(c.Position), Timeline: run}
 	}
 	return lineage.CommitIDAt(lineage.Position(c.Position), c.Timelines)

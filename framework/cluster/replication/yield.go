@@ -36,6 +36,7 @@ type Head struct {
 	Instances bool   `json:"instances,omitzero"` // the station has instances of this script
 	Synced    uint64 `json:"synced,omitzero"`    // see object.synced
 	Copying   bool   `json:"copying,omitzero"`   // a catch-up is running, and has not failed repeatedly
+	Scheduled bool   `json:"scheduled,omitzero"` // like Copying, but the catch-up may still be waiting for its turn
 }
 
 // Missing returns the minimum number of commits that a replica lacks, given the home's head. A script's replica lacks at least one until
@@ -51,9 +52,17 @@ func (h Head) Missing(home Head) uint64 {
 func (c *Replicator) describe(object id.Object, at lineage.CommitID) Head {
 	c.mu.Lock()
 	w := c.pulls.wanted[object]
-	copying := w != nil && w.running && w.failures < maxCountedAttempts
+	scheduled := w != nil && w.failures < maxCountedAttempts
+	copying := scheduled && w.running
 	c.mu.Unlock()
-	return Head{at, c.condition(object.Script()), lister{c}.count(object) > 0, c.objectState(object).synced, copying}
+	return Head{
+		CommitID:  at,
+		Condition: c.condition(object.Script()),
+		Instances: lister{c}.count(object) > 0,
+		Synced:    c.objectState(object).synced,
+		Copying:   copying,
+		Scheduled: scheduled,
+	}
 }
 
 // furthest is like lineage.Furthest, but prefers a station whose replica has no fault.

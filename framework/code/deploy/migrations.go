@@ -72,6 +72,7 @@ func (m *Manager) largeObjects(ctx context.Context, s *sources.Step) ([]id.Objec
 // the time limit, so that there is a sample of both. If the sample shows that size is no guide, the untried instances count as large.
 func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, large []id.Object, limit time.Duration) error {
 	s.Forecast = &sources.Forecast{Large: slices.Clone(large)}
+	m.warnOfMarkers(ctx, s)
 	small, err := m.objectsExcept(ctx, s, large)
 	if err != nil {
 		return err
@@ -98,6 +99,29 @@ func (m *Manager) tryMigrations(ctx context.Context, p *Plan, s *sources.Step, l
 		f.Large = append(f.Large, untried...)
 	}
 	return nil
+}
+
+// warnOfMarkers names the instances that would skip a migration that the live script does not list. That happens to
+// those that a way back has missed, and to those that were created while the migration was listed.
+func (m *Manager) warnOfMarkers(ctx context.Context, s *sources.Step) {
+	if policy, _ := s.Script.Instances(); policy == nil || len(s.NewMigrations) == 0 { // the script has loaded
+		return
+	}
+	f := s.Forecast
+	skipping, err := m.Sources.Instances.Migrated(ctx, s.Object, s.NewMigrations)
+	if err != nil { // an unreachable home must not block a fix
+		const format = "Cannot tell which instances of %s would skip its new migrations. %s"
+		f.Warnings = append(f.Warnings, fmt.Sprintf(format, s.Object, errs.From(err).Text()))
+	}
+	for _, name := range s.NewMigrations {
+		if instances := skipping[name]; len(instances) > 0 {
+			const format = "%s of %s will skip all or part of the migration %s, " +
+				"because its marker is already there: %s. If that data is in the wrong format, " +
+				"undo or restore those instances first, or convert them with a migration that has a new name."
+			count := textutil.Count(len(instances), "instance")
+			f.Warnings = append(f.Warnings, fmt.Sprintf(format, count, s.Object, name, textutil.Some(instances)))
+		}
+	}
 }
 
 // sample dry-runs one step's migrations on some of its objects.

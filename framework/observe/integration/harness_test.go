@@ -33,6 +33,7 @@ type fixture struct {
 	t      *testing.T
 	dir    string // the scripts folder
 	memory *storagetest.Memory
+	disk   store
 	down   atomic.Bool          // storage rejects changes
 	before atomic.Pointer[hook] // called before each commit batch; see storagetest.Memory.OnCommit
 
@@ -94,6 +95,7 @@ func (b *fixture) start() {
 	c.Scripts, c.Watch = b.dir, !b.unwatched
 	var err error
 	s := store{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: "s1", DataDir: "d"})}, b}
+	b.disk = s
 	b.Server, err = server.Open(context.Background(), c, o, s, noPlugins{})
 	b.must(err)
 }

@@ -48,7 +48,7 @@ func (b *fixture) storeEntries(object id.Object, micros []int64, text func(i int
 		entryID := id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i + 1)}
 		c.Entries = append(c.Entries, storage.Entry{ID: entryID, Time: time.UnixMicro(t), Level: storage.Info, Message: text(i)})
 	}
-	b.must(b.Store.(store).Commit(b.t.Context(), []storage.Commit{c})[0])
+	b.must(b.disk.Commit(b.t.Context(), []storage.Commit{c})[0])
 }
 
 // walk reads the logs of all objects page by page.

@@ -41,6 +41,16 @@ func TestMoreMaintenanceHistories(t *testing.T) {
 	}
 }
 
+// TestMoreBacklogHistories is TestMoreHistories for TestBacklogHistories.
+func TestMoreBacklogHistories(t *testing.T) {
+	testenv.SkipIfRace(t)
+	useOneCPU(t)
+	first := firstSeed(t)
+	for n := range *histories {
+		checkBacklogHistory(t, first+n)
+	}
+}
+
 func firstSeed(t *testing.T) int64 {
 	if testenv.Soak {
 		return int64(testenv.Seed(t))

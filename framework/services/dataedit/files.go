@@ -26,7 +26,7 @@ func (e Editor) CheckFile(ctx context.Context, f model.FileChange) (incarnation 
 func (e Editor) PutFile(
 	ctx context.Context, f model.FileChange, incarnation uint64, u storage.Upload,
 ) (stored storage.File, isNew bool, err error) {
-	err = e.Kernel.UpdateWithUploads(ctx, f.Object, f.RequestID, []string{u.ID}, func(ctx context.Context, tx kernel.Tx) (err error) {
+	err = e.edit(ctx, f.Object, f.RequestID, []string{u.ID}, func(ctx context.Context, tx kernel.Tx) (err error) {
 		if err := checkIncarnation(tx, f.Object, incarnation); err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func checkIncarnation(tx kernel.Tx, object id.Object, incarnation uint64) error 
 
 // DeleteFile deletes a file. It returns errs.NotFound if the file does not exist.
 func (e Editor) DeleteFile(ctx context.Context, f model.FileChange) error {
-	return e.Kernel.Update(ctx, f.Object, f.RequestID, func(ctx context.Context, tx kernel.Tx) error {
+	return e.edit(ctx, f.Object, f.RequestID, nil, func(ctx context.Context, tx kernel.Tx) error {
 		old, exists, err := tx.File(ctx, f.Name)
 		if err != nil {
 			return err

@@ -47,7 +47,7 @@ func currentFiles(ctx context.Context, tx kernel.Tx, f model.FolderChange) (curr
 func (e Editor) PutFolder(
 	ctx context.Context, f model.FolderChange, incarnation uint64, files []storage.FileChange,
 ) (deleted int, err error) {
-	err = e.Kernel.UpdateWithUploads(ctx, f.Object, f.RequestID, uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
+	err = e.edit(ctx, f.Object, f.RequestID, uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
 		if err := checkIncarnation(tx, f.Object, incarnation); err != nil {
 			return err
 		}

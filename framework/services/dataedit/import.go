@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
@@ -100,7 +101,7 @@ func (im *Import) record(tx kernel.Tx) (r importRecord, err error) {
 	if tx.KeyChanged(im.key()) < tx.MarkersChanged() {
 		r = importRecord{}
 	}
-	return r, tx.CheckIntact()
+	return r, tx.Condition().Err(im.Object)
 }
 
 // readRecord is like record, outside a transaction.
@@ -240,7 +241,7 @@ func (im *Import) Begin(ctx context.Context, prepare func() (Reversal, error)) (
 
 // update is like Dispatcher.Update, which waits for migrations, but also refuses to continue after one has failed.
 func (im *Import) update(ctx context.Context, requestID string, fn func(kernel.Tx) error) error {
-	return im.Kernel.Update(ctx, im.Object, requestID, func(_ context.Context, tx kernel.Tx) error {
+	return im.Kernel.Update(ctx, im.Object, requestID, model.Normal, func(_ context.Context, tx kernel.Tx) error {
 		pending, err := migration.Pending(im.Migrations, tx.Get)
 		if err != nil {
 			return err

@@ -60,7 +60,7 @@ func fileOf(name string, u storage.Upload) storage.FileChange {
 }
 
 func (e Editor) putKept(ctx context.Context, object id.Object, files ...storage.FileChange) error {
-	return e.Kernel.UpdateWithUploads(ctx, object, "", uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
+	return e.edit(ctx, object, "", uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
 		tx.ShowKept()
 		return putFiles(ctx, tx, files)
 	})
@@ -141,7 +141,7 @@ func (e Editor) KeepManifests(ctx context.Context, object id.Object, offered []m
 		}
 	}
 	for names := range slices.Chunk(slices.Sorted(maps.Keys(unused)), fileBatch) {
-		err := e.Kernel.Update(ctx, object, "", func(ctx context.Context, tx kernel.Tx) error {
+		err := e.edit(ctx, object, "", nil, func(ctx context.Context, tx kernel.Tx) error {
 			tx.ShowKept()
 			for _, name := range names {
 				if err := tx.DeleteFile(ctx, name); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/query"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -20,7 +21,7 @@ type Editor struct {
 
 // SetState sets a key. The value must be canonical JSON, as returned by luahost.StateValue.
 func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
-	return e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) error {
+	return e.edit(ctx, s.Object, s.RequestID, nil, func(_ context.Context, tx kernel.Tx) error {
 		if err := checkKey(tx, s); err != nil {
 			return err
 		}
@@ -31,7 +32,7 @@ func (e Editor) SetState(ctx context.Context, s model.StateChange) error {
 // SetField is like SetState, but replaces only one field of an existing key's value. It returns the complete new value, which is stored
 // only if validate accepts it. SetField returns errs.NotFound if the key does not exist.
 func (e Editor) SetField(ctx context.Context, s model.StateChange, field string, validate func(value []byte) error) ([]byte, error) {
-	err := e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) (err error) {
+	err := e.edit(ctx, s.Object, s.RequestID, nil, func(_ context.Context, tx kernel.Tx) (err error) {
 		old, exists := tx.Get(s.Key)
 		if !exists {
 			return noSuchKey(s.Key)
@@ -76,7 +77,7 @@ func noSuchKey(key string) error {
 
 // DeleteState deletes a key. It returns errs.NotFound if the key does not exist.
 func (e Editor) DeleteState(ctx context.Context, s model.StateChange) error {
-	return e.Kernel.Update(ctx, s.Object, s.RequestID, func(_ context.Context, tx kernel.Tx) error {
+	return e.edit(ctx, s.Object, s.RequestID, nil, func(_ context.Context, tx kernel.Tx) error {
 		if _, exists := tx.Get(s.Key); !exists {
 			return noSuchKey(s.Key)
 		}
@@ -113,4 +114,11 @@ func checkMatch(kind, name, ifMatch, hash string, exists bool) error {
 	}
 	return errs.New(errs.Precondition, "",
 		"The %s %q has changed since you read it. Reload it and try again.", kind, name)
+}
+
+// edit runs an operator's change, which may be the repair of an object that has lost state.
+func (e Editor) edit(
+	ctx context.Context, object id.Object, requestID string, uploads []string, fn kernel.TxFunc,
+) error {
+	return e.Kernel.UpdateWithUploads(ctx, object, requestID, model.LostState, uploads, fn)
 }

@@ -46,7 +46,7 @@ func (e Editor) PutStatic(ctx context.Context, f model.FolderChange, incarnation
 		e.DiscardFiles(f.Object, files)
 		return err
 	}
-	return e.Kernel.UpdateWithUploads(ctx, f.Object, f.RequestID, uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
+	return e.edit(ctx, f.Object, f.RequestID, uploadsOf(files), func(ctx context.Context, tx kernel.Tx) error {
 		if err := checkIncarnation(tx, f.Object, incarnation); err != nil {
 			return err
 		}
@@ -77,7 +77,7 @@ func (e Editor) DeleteStatic(ctx context.Context, object id.Object, requestID st
 	if err := e.keep(ctx, object, names); err != nil {
 		return 0, err
 	}
-	err = e.Kernel.Update(ctx, object, requestID, func(ctx context.Context, tx kernel.Tx) error {
+	err = e.edit(ctx, object, requestID, nil, func(ctx context.Context, tx kernel.Tx) error {
 		for _, name := range names {
 			f, exists, err := tx.File(ctx, name)
 			if err != nil {

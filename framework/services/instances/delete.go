@@ -108,7 +108,7 @@ func (m *Manager) ApplyDeletion(ctx context.Context, name id.Object, value []byt
 }
 
 func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (done Deleted, err error) {
-	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err = m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		r, exists := tx.Instance()
 		if err := m.CheckNotRestoring(name, r.Mounts...); err != nil {
 			return err
@@ -116,7 +116,7 @@ func (m *Manager) deleteHere(ctx context.Context, name id.Object, d deletion) (d
 		if d.Life != "" && d.Life != r.Life {
 			return nil
 		}
-		lost := !exists && tx.CheckIntact() != nil
+		lost := !exists && tx.Condition() != model.Normal
 		p, err := m.Policy(name.Script())
 		if lost && err != nil { // only the script can tell whether this is a tenant
 			return err
@@ -207,7 +207,7 @@ func (m *Manager) erase(ctx context.Context, name id.Object, among instance.Sele
 
 // drop deletes an instance, and discards its messages to the selected objects. markName first records what becomes of the name.
 func (m *Manager) drop(ctx context.Context, name id.Object, among instance.Selector, markName func(kernel.Tx)) error {
-	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err := m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		markName(tx)
 		tx.DiscardMessages(among.Has)
 		tx.DeleteInstance()

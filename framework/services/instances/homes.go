@@ -29,6 +29,7 @@ type routes struct {
 	objects        rpc.Func[id.Object, storage.ObjectsQuery, []storage.ObjectInfo]
 	state          rpc.Func[id.Object, storage.StateQuery, storage.StatePage]
 	count          rpc.Func[id.Object, id.Object, int64]
+	migrated       rpc.Func[id.Object, []string, map[string][]id.Object]
 	unmount        rpc.Action[id.Object, mount]
 	resetMount     rpc.Action[id.Object, mount]
 	reindex        rpc.Action[id.Object, id.Object]
@@ -61,6 +62,7 @@ func newRoutes(m *Manager, peers *rpc.Endpoint) routes {
 		objects:        registerRead(replicas, "/script/objects", m.Store.Objects),
 		state:          registerRead(replicas, "/script/state", m.Store.State),
 		count:          registerRead(replicas, "/script/count", m.Store.Instances),
+		migrated:       rpc.Register(replicas, "/script/migrated", m.migratedHere),
 		unmount:        rpc.RegisterAction(peers, "/script/unmount", m.unmount),
 		resetMount:     rpc.RegisterAction(replicas, "/script/reset", m.resetMount),
 		reindex:        rpc.RegisterAction(shards, "/script/reindex", m.reindex),

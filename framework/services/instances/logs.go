@@ -62,7 +62,7 @@ func (m *Manager) logAtScript(script id.Object, copies []logCopy) {
 }
 
 func (m *Manager) logHere(ctx context.Context, script id.Object, copies []logCopy) error {
-	return m.Kernel.UpdateJobs(ctx, script, func(_ context.Context, tx kernel.Tx) (err error) {
+	return m.Kernel.UpdateJobs(ctx, script, model.AnyCondition, func(_ context.Context, tx kernel.Tx) (err error) {
 		for _, c := range copies {
 			err = errors.Join(err, tx.Log(c.Level, c.Message, c.Fields))
 		}

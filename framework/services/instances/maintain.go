@@ -11,6 +11,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/sdk/errs"
@@ -24,10 +25,7 @@ func (m *Manager) Maintain(ctx context.Context, name id.Object) (worked bool, er
 	if p, err := m.Policy(name.Script()); p == nil {
 		return false, err
 	}
-	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
-		if err := tx.CheckIntact(); err != nil {
-			return err
-		}
+	err = m.Kernel.Maintain(ctx, name, model.Normal, func(_ context.Context, tx kernel.Tx) error {
 		worked = m.expire(tx, name)
 		return nil
 	})
@@ -79,7 +77,7 @@ func (m *Manager) processMarksHere(ctx context.Context, name id.Object, _ none) 
 	}
 	defer unlock()
 	var stale, mounts []byte
-	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err = m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		stale, _ = tx.Get(keyspace.IndexStale)
 		mounts, _ = tx.Get(keyspace.MountsLeft)
 		return nil
@@ -97,7 +95,7 @@ func (m *Manager) processMarksHere(ctx context.Context, name id.Object, _ none) 
 			return false, err
 		}
 	}
-	return true, m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	return true, m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if now, _ := tx.Get(keyspace.IndexStale); stale != nil && bytes.Equal(now, stale) {
 			tx.SetReserved(keyspace.IndexStale, nil)
 		}
@@ -121,7 +119,7 @@ func (m *Manager) reindex(ctx context.Context, script, name id.Object) error {
 		return err
 	}
 	mark := keyspace.Unindexed + name.Name()
-	refusal := m.Kernel.Maintain(ctx, script, func(_ context.Context, tx kernel.Tx) error {
+	refusal := m.Kernel.Maintain(ctx, script, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if _, marked := tx.Get(mark); marked {
 			tx.SetReserved(mark, nil)
 		}
@@ -136,7 +134,7 @@ func (m *Manager) reindex(ctx context.Context, script, name id.Object) error {
 	if !errs.Is(refusal, errs.TooLarge) {
 		return refusal
 	}
-	return m.Kernel.Maintain(ctx, script, func(_ context.Context, tx kernel.Tx) error {
+	return m.Kernel.Maintain(ctx, script, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if _, marked := tx.Get(mark); marked {
 			return nil
 		}
@@ -189,7 +187,7 @@ func (m *Manager) unindexed(ctx context.Context, script id.Object) (id.Object, e
 
 // indexValue returns an instance's indexed value, or nil.
 func (m *Manager) indexValue(ctx context.Context, name id.Object, _ none) (value []byte, err error) {
-	err = m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err = m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if r, _ := tx.Instance(); r.Index != "" {
 			value, _ = tx.Get(r.Index)
 		}
@@ -205,7 +203,7 @@ func (m *Manager) deleteMounted(ctx context.Context, tenant id.Object, list []by
 		return errs.Wrap(errs.Corrupt, "instances", err, "The list of the scripts that %q has mounted is damaged.", tenant)
 	}
 	// Messages within the tenant would otherwise reach the name's next owner.
-	err := m.Kernel.Maintain(ctx, tenant, func(_ context.Context, tx kernel.Tx) error {
+	err := m.Kernel.Maintain(ctx, tenant, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		tx.DiscardMessages(instance.Selector(tenant).Has)
 		return nil
 	})

@@ -100,7 +100,7 @@ func (m *Manager) Renamed(ctx context.Context, name id.Object, life string, earl
 	} else if earlier.Active() {
 		earlier = instance.Retirement{Until: m.Kernel.Now().UTC()}
 	}
-	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	return m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		r, exists := tx.Instance()
 		if exists {
 			r.Life, r.Tenant = life, cmp.Or(owner.Life, r.Tenant) // a rename imports the tenant last
@@ -122,7 +122,7 @@ func (m *Manager) Fence(ctx context.Context, name id.Object) error {
 }
 
 func (m *Manager) fenceHere(ctx context.Context, name id.Object, _ none) error {
-	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err := m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if _, exists := tx.Instance(); exists {
 			tx.SetReserved(keyspace.Fenced, []byte("true"))
 		}
@@ -155,8 +155,8 @@ func (m *Manager) resetMount(ctx context.Context, _ id.Object, t mount) error {
 }
 
 func (m *Manager) resetIfAbsent(ctx context.Context, name id.Object, _ none) error {
-	return m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
-		if _, exists := tx.Instance(); !exists && tx.CheckIntact() == nil {
+	return m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
+		if _, exists := tx.Instance(); !exists && tx.Condition() == model.Normal {
 			tx.DeleteInstance()
 		}
 		return nil

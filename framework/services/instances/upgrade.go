@@ -9,6 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -138,7 +139,7 @@ func (m *Manager) Recheck(script id.Object) {
 // Imported brings an instance up to date that was imported directly into storage, and may be older than the last upgrade. It counts as a
 // write. The instance cannot expire before that, because its jobs are still paused. Imported also removes keyspace.Fenced.
 func (m *Manager) Imported(ctx context.Context, name id.Object) error {
-	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error {
+	err := m.Kernel.Maintain(ctx, name, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		if _, fenced := tx.Get(keyspace.Fenced); fenced {
 			tx.SetReserved(keyspace.Fenced, nil)
 		}
@@ -247,12 +248,14 @@ func (m *Manager) upgrade(ctx context.Context, script id.Object, version *script
 
 // upgradeInstance applies a policy to one instance. A failed migration does not keep the other changes from being applied.
 func (m *Manager) upgradeInstance(ctx context.Context, name id.Object, p target, reindex bool) error {
-	err := m.Kernel.Maintain(ctx, name, func(_ context.Context, tx kernel.Tx) error { return tx.CheckIntact() }) // applies p.Settings
+	nothing := func(context.Context, kernel.Tx) error { return nil }
+	err := m.Kernel.Maintain(ctx, name, model.Normal, nothing) // applies p.Settings
 	if err == nil && reindex {
 		err = m.at.reindex(ctx, name.Script(), name)
 	}
 	if err == nil {
-		err = m.Kernel.UpdateJobs(ctx, name, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })
+		plan := func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) }
+		err = m.Kernel.UpdateJobs(ctx, name, model.AnyCondition, plan)
 	}
 	if err != nil || len(p.Migrations) == 0 {
 		return err
@@ -274,7 +277,7 @@ func (m *Manager) saveUpgrade(ctx context.Context, script id.Object, u *Upgrade)
 	if err != nil {
 		return errs.Wrap(errs.Internal, "instances.saveUpgrade", err, "")
 	}
-	return m.Kernel.UpdateJobs(ctx, script, func(_ context.Context, tx kernel.Tx) error {
+	return m.Kernel.UpdateJobs(ctx, script, model.AnyCondition, func(_ context.Context, tx kernel.Tx) error {
 		tx.OmitHistory()
 		tx.SetReserved(keyspace.InstancesVisited, value)
 		for _, name := range u.Target.Migrations {

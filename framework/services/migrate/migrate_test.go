@@ -144,7 +144,7 @@ func (s *station) want(key, want string) {
 }
 
 func (s *station) update(fn func(kernel.Tx) error) error {
-	return s.Kernel.Update(s.t.Context(), "shop", "", func(_ context.Context, tx kernel.Tx) error { return fn(tx) })
+	return s.Kernel.Update(s.t.Context(), "shop", "", model.Normal, func(_ context.Context, tx kernel.Tx) error { return fn(tx) })
 }
 
 const steps = `object.migrations = { "first", "second" }
@@ -218,7 +218,7 @@ func TestRunningMigrationRejectsCallsAndEdits(t *testing.T) {
 		})
 	}
 	rejected.Wait()
-	s.check(s.Kernel.UpdateJobs(t.Context(), "shop", func(context.Context, kernel.Tx) error { return nil }))
+	s.check(s.Kernel.UpdateJobs(t.Context(), "shop", model.Normal, func(context.Context, kernel.Tx) error { return nil }))
 	testenv.Until(s.t, "the status shows progress", func() bool {
 		return s.status("count").Batches > 1 && s.status("count").State == Running
 	})

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/keyspace"
 	"github.com/dbbasic/station/framework/model/memtable"
@@ -127,15 +128,15 @@ func (r *Reverter) Erase(ctx context.Context, object id.Object, key, prefix stri
 		}
 	}
 	for batch := range slices.Chunk(slices.Sorted(maps.Keys(keys)), eraseBatch) {
-		err := r.kernel.UpdateLarge(ctx, object, by.RequestID, func(_ context.Context, tx kernel.Tx) error {
+		erase := func(_ context.Context, tx kernel.Tx) error {
 			for _, key := range batch {
 				if err := tx.Erase(key); err != nil {
 					return err
 				}
 			}
 			return tx.AnnounceEdit("keys erased", map[string]any{"keys": len(batch)}) // a key's name can be personal data too
-		})
-		if err != nil {
+		}
+		if err := r.kernel.UpdateLarge(ctx, object, by.RequestID, model.LostState, erase); err != nil {
 			return erased, err
 		}
 		erased += len(batch)

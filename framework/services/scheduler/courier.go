@@ -45,7 +45,7 @@ type Courier struct {
 }
 
 // Connect makes the Courier work in a cluster. The home function returns an object's home, or "" while it has none. The awaitReplica
-// function waits, for a limited time, until another station has stored an object's commits.
+// function waits, for a limited time, until no failover can lose an object's commits.
 func (c *Courier) Connect(peers *rpc.Endpoint, home func(id.Object) id.Station, awaitReplica func(context.Context, id.Object) error) {
 	c.home, c.awaitReplica = home, awaitReplica
 	c.applyAt = rpc.Register(peers, "/messages/apply", func(ctx context.Context, _ id.Station, b *batch) (outcome, error) {

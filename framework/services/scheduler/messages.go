@@ -10,6 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/keyspace"
@@ -148,7 +149,7 @@ func (q Queue) snapshot(ctx context.Context, object id.Object) (state *memtable.
 		state = tx.State()
 		return nil
 	}
-	err = q.orOutOfService(ctx, object, read, q.Kernel.View(ctx, object, read))
+	err = q.orOutOfService(ctx, object, model.AnyCondition, read, q.Kernel.View(ctx, object, read))
 	return state, err
 }
 

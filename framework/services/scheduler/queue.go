@@ -27,26 +27,30 @@ type Queue struct {
 	Kernel *kernel.Dispatcher
 }
 
-// update is like Kernel.Update, but see orOutOfService.
-func (q Queue) update(ctx context.Context, object id.Object, requestID string, fn func(context.Context, kernel.Tx) error) error {
-	return q.orOutOfService(ctx, object, fn, q.Kernel.Update(ctx, object, requestID, fn))
+// update is like Kernel.Update for an operator's change, but see orOutOfService.
+func (q Queue) update(ctx context.Context, object id.Object, requestID string, fn kernel.TxFunc) error {
+	err := q.Kernel.Update(ctx, object, requestID, model.LostState, fn)
+	return q.orOutOfService(ctx, object, model.LostState, fn, err)
 }
 
-// updateJobs is like Kernel.UpdateJobs, but see orOutOfService.
-func (q Queue) updateJobs(ctx context.Context, object id.Object, fn func(context.Context, kernel.Tx) error) error {
-	return q.orOutOfService(ctx, object, fn, q.Kernel.UpdateJobs(ctx, object, fn))
+// updateJobs is like Kernel.UpdateJobs for the result of work that has already run, but see orOutOfService.
+func (q Queue) updateJobs(ctx context.Context, object id.Object, fn kernel.TxFunc) error {
+	err := q.Kernel.UpdateJobs(ctx, object, model.AnyCondition, fn)
+	return q.orOutOfService(ctx, object, model.AnyCondition, fn, err)
 }
 
 // orOutOfService returns refused, the result of an attempt to run fn. If the reason is that the object is out of service, and the object
 // has undelivered messages, it runs fn anyway.
-func (q Queue) orOutOfService(ctx context.Context, object id.Object, fn func(context.Context, kernel.Tx) error, refused error) error {
+func (q Queue) orOutOfService(
+	ctx context.Context, object id.Object, overrides model.Condition, fn kernel.TxFunc, refused error,
+) error {
 	if !errs.Is(refused, errs.NotFound) {
 		return refused
 	}
 	if err := q.unlessSending(ctx, object, refused); err != nil {
 		return err
 	}
-	return q.Kernel.Maintain(ctx, object, fn)
+	return q.Kernel.Maintain(ctx, object, overrides, fn)
 }
 
 // unlessSending returns refused, or nil if the object has undelivered messages. It does not load the object.
@@ -72,12 +76,13 @@ func (q Queue) DueJobs(ctx context.Context, object id.Object) (due []jobs.Job, s
 func (q Queue) firstDue(ctx context.Context, object id.Object, limit int) (due []jobs.Job, swept bool, err error) {
 	inService := true
 	find := func(ctx context.Context, tx kernel.Tx) error {
-		err := tx.CheckIntact()
-		if err == nil && inService {
-			err = tx.PlanSchedules(ctx)
+		if inService {
+			if err := tx.PlanSchedules(ctx); err != nil {
+				return err
+			}
 		}
-		if err != nil || tx.JobsPaused() {
-			return err
+		if tx.JobsPaused() {
+			return nil
 		}
 		var damaged []string
 		// An old ID is renamed through a backup, so a job that ran now could run again under the new ID.
@@ -94,9 +99,9 @@ func (q Queue) firstDue(ctx context.Context, object id.Object, limit int) (due [
 		tx.ResumeJobs() // a storage repair might have lost the due time
 		return nil
 	}
-	err = q.Kernel.Update(ctx, object, "", find)
+	err = q.Kernel.Update(ctx, object, "", model.Normal, find)
 	inService = false
-	err = q.orOutOfService(ctx, object, find, err)
+	err = q.orOutOfService(ctx, object, model.Normal, find, err)
 	return due, swept, err
 }
 
@@ -186,7 +191,7 @@ func (q Queue) ChangeJob(
 // PausedJobs counts an imported object's waiting jobs and schedules. If there are none, it unpauses the object's jobs. Otherwise, it
 // marks the object as a copy if it was exported under another ID, original.
 func (q Queue) PausedJobs(ctx context.Context, object, original id.Object) (n int, err error) {
-	err = q.Kernel.UpdateJobs(ctx, object, func(ctx context.Context, tx kernel.Tx) error {
+	err = q.Kernel.UpdateJobs(ctx, object, model.AnyCondition, func(ctx context.Context, tx kernel.Tx) error {
 		if !tx.JobsPaused() {
 			return nil
 		}

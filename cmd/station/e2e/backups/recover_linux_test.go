@@ -277,6 +277,33 @@ func TestRecoverKeepsLosses(t *testing.T) {
 	s.wantNotes("first second third")
 }
 
+// TestRecoverAvoidsDegradedBackup damages a file while the log continues, so an older backup still leads to all data.
+func TestRecoverAvoidsDegradedBackup(t *testing.T) {
+	t.Parallel()
+	old := protectedServer(t)
+	old.upload("video", 1<<10)
+	old.run("station backup create")
+	between := old.shipNote("first")
+	old.run(`for file in $(find data/files -type f -size 1024c); do printf damage | dd of="$file" conv=notrunc; done`)
+	wantText(t, old.run("! station backup create"), "degraded")
+	old.note("second")
+	old.lose()
+
+	s := emptyServer(t, old.s3)
+	wantNoText(t, s.mustRecover(old.s3.Destination), "lacks data")
+	s.start().wantUpload("video", 1<<10)
+	s.wantNotes("first second")
+
+	for name, faults := range damageTo(between) {
+		t.Run(name, func(t *testing.T) {
+			old.s3.Inject(faults)
+			s := emptyServer(t, old.s3)
+			wantText(t, s.mustRecover(old.s3.Destination), "lacks data", "could not be used instead")
+			s.start().wantNotes("first second")
+		})
+	}
+}
+
 func TestRecoverDuringUnfinishedRestore(t *testing.T) {
 	t.Parallel()
 	const carts, unfinished = 40, "did not finish"

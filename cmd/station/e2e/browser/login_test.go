@@ -30,7 +30,7 @@ func TestBackAfterLogout(t *testing.T) {
 			var err error
 			const script = `location.pathname == "/bills" && document.querySelector("h1").textContent`
 			heading, err = chromedp.Run(ctx, chromedp.Evaluate[string](script))
-			return err == nil
+			return err == nil && heading != "" // the page may still be loading
 		})
 		if heading != "Log in" {
 			t.Errorf("at %s, the Back button shows %q", at, heading)

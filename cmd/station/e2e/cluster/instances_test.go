@@ -5,6 +5,7 @@ package cluster_test
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -195,12 +196,14 @@ func TestReturnWithUnreplicatedTenants(t *testing.T) {
 // without them. By then, one tenant's name has a new owner, and another tenant is deleted.
 func TestReturnAfterRestarts(t *testing.T) {
 	t.Parallel()
-	t.Run("the rooms fail over", func(t *testing.T) { returnAfterRestarts(t, 0) })
-	t.Run("the tenants fail over", func(t *testing.T) { returnAfterRestarts(t, 1) })
+	t.Run("the rooms fail over", func(t *testing.T) { returnAfterRestarts(t, 0, false) })
+	t.Run("the tenants fail over", func(t *testing.T) { returnAfterRestarts(t, 1, false) })
+	t.Run("a room cannot be checked", func(t *testing.T) { returnAfterRestarts(t, 0, true) })
 }
 
 // returnAfterRestarts moves the rooms to the second member or the first, and the tenants to the other. Only the first starts again.
-func returnAfterRestarts(t *testing.T, tenantsAt int) {
+// If damaged is set, the room of the reused name loses the record that names its tenant.
+func returnAfterRestarts(t *testing.T, tenantsAt int, damaged bool) {
 	t.Parallel()
 	c := newSaaS(t)
 	old, names := c.Members[2], []string{"reused", "deleted", "kept"}
@@ -214,6 +217,15 @@ func returnAfterRestarts(t *testing.T, tenantsAt int) {
 	for _, name := range names {
 		if r := c.Request("POST", old, "/objects/room:salon."+name+".private", ""); r.Status != http.StatusOK {
 			t.Fatalf("%s: %v", name, r)
+		}
+	}
+	if damaged {
+		if err := old.Stop(); err != nil { // writes the state file
+			t.Fatal(err)
+		}
+		file := filepath.Join(old.Dir, "data/state/room:salon.reused.private/state.tsv")
+		if err := replaceIn(file, "instance\t", "instancE\t"); err != nil {
+			t.Fatal(err)
 		}
 	}
 	old.Kill()

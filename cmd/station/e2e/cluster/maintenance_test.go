@@ -238,10 +238,9 @@ func TestRestoreOnLaggingStation(t *testing.T) {
 	t.Parallel()
 	s := newBranches(t, 2)
 	home, other := s.Members[0], s.Members[1]
-	s.run(home, "head -c 1500000 /dev/zero >photos && station files put branch:north photos && station backup create --to photos.tar")
-	s.await(other, "GET", "/api/objects/branch:north@station2/files", "", "photos")
+	s.await(other, "GET", "/api/objects/branch:north@station2/files", "", "200 ")
 	s.Network.Rate.Store(256 << 10)
-	s.run(home, "station restore branch:north --as branch:south --from photos.tar --yes")
+	s.run(home, "head -c 1500000 /dev/zero >photos && station create branch:south && station files put branch:south photos")
 	s.run(other, "station restore branch --from before.tar --yes")
 	s.await(other, "GET", "/api/objects/branch:south/files", "", "photos")
 	s.await(other, "GET", "/api/cluster/conflicts", "", `"count":0`)

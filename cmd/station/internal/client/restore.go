@@ -3,6 +3,7 @@ package client
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -196,9 +197,13 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 		r.sent.Clear()
 	}
 	saving, restoring := cli.NewProgress(io.Discard, "", 0), cli.NewProgress(io.Discard, "", 0)
+	var replicating *cli.Progress
 	defer func() {
 		saving.Clear()
 		restoring.Clear()
+		if replicating != nil {
+			replicating.Clear()
+		}
 	}()
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, maxRestoreEvent)
@@ -219,6 +224,9 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 			restoring = cli.NewProgress(c.ErrOrStderr(), "Restoring", int64(e.Total))
 		case e.Saving:
 			saving.Set(int64(e.Done))
+		case e.Replicating:
+			replicating = cmp.Or(replicating, cli.NewProgress(c.ErrOrStderr(), "Replicating", int64(e.Total)))
+			replicating.Set(int64(e.Done))
 		default:
 			restoring.Set(int64(e.Done))
 		}

@@ -3,7 +3,7 @@ import { html, signal, useEffect, useRef } from '../lib/preact.js';
 import { apiFetch, object } from './api.js';
 import { go, pageOf, params } from './route.js';
 import { drafts, saveDraft } from './drafts.js';
-import { errorsOf, isFailing, modules, modulesByID, problemsByID, versionOf } from './store.js';
+import { errorsOf, isFailing, modules, modulesByID, problemsByID, summary, versionOf } from './store.js';
 import { Name, number } from './format.js';
 import { Empty, Icon, Failure, Menu, Loading, lazy, toast, confirmAction, useIsMounted, useLoad } from './ui.js';
 import { Handle } from './resize.js';
@@ -88,6 +88,7 @@ export function ObjectPage({ id, tab, rest }) {
     </header>
     <div class="part" hidden=${showsTry && isPhone.value}>
       ${meta?.source_error && (can('deploy') || at === 'code') && html`<${SourceError} id=${id} error=${meta.source_error} />`}
+      ${!isNew && !isModule && known > 0 && html`<${Condition} key=${id} id=${id} />`}
       ${migration && html`<div class="banner" role="alert"><b>${migration.message}</b> ${migration.advice}</div>`}
       ${at === 'code' && html`<${OlderModules} id=${id} />`}
       <${Part} id=${id} rest=${rest} path=${path} isNew=${isNew} meta=${meta} onSaved=${reload} />
@@ -98,6 +99,25 @@ export function ObjectPage({ id, tab, rest }) {
       <div class="beside" onClick=${e => e.target.closest('a') && showTabs()}><${Try} id=${id} meta=${meta} /></div>`
     }
   </div>`;
+}
+
+const conditions = {
+  frozen: 'This object is frozen.',
+  state_lost: 'This object has lost state.',
+  restore_unfinished: 'The restore of this object is unfinished.',
+};
+
+// Condition shows why an object refuses writes or may be half restored, and what to do about it.
+function Condition({ id }) {
+  const repairs = (summary.value?.problems || []).filter(problem => problem.kind === 'loss' || problem.kind === 'restore');
+  const changes = repairs.map(problem => problem.advice).join();
+  const [status, , reload] = useLoad(() => apiFetch(object(id, '/status')), [changes]);
+  useEffect(() => {
+    if (!status?.remedy) return;
+    const timer = setTimeout(reload, 2000); // no event announces the end of a freeze
+    return () => clearTimeout(timer);
+  }, [status]);
+  return status?.remedy && html`<div class="banner" role="alert"><b>${conditions[status.condition]}</b> ${status.remedy}</div>`;
 }
 
 const maxUsers = 8;

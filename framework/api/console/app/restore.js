@@ -98,8 +98,11 @@ export function Restore({ backup, onChange, onClose }) {
   <//>`;
 }
 
-function Progress({ saving, done, total }) {
-  const text = !total ? 'Checking the backup…' : saving ? 'Saving the current data…' : 'Restoring…';
+function Progress({ saving, replicating, done, total }) {
+  let text = 'Restoring…';
+  if (!total) text = 'Checking the backup…';
+  if (total && saving) text = 'Saving the current data…';
+  if (replicating) text = 'Copying to another station…';
   return html`<label class="field">${text}<progress ...${total > 1 ? { value: done, max: total } : {}} /></label>`;
 }
 

@@ -56,7 +56,8 @@ func (s *station) runJobs(ctx context.Context, until, keysUntil time.Time) error
 		Courier: &scheduler.Courier{Kernel: s.kernel, Instances: s.instances},
 		IsHome:  func(id.Object) bool { return true }, MaintainInstance: s.instances.Maintain,
 	})
-	err := s.kernel.UpdateJobs(ctx, s.call.Object, func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) })
+	plan := func(ctx context.Context, tx kernel.Tx) error { return tx.PlanSchedules(ctx) }
+	err := s.kernel.UpdateJobs(ctx, s.call.Object, model.Normal, plan)
 	for last := uint64(until.UnixMicro()); err == nil; {
 		object, due := s.firstDue()
 		streams := len(s.streams) > 0 && (object == "" || s.streams[0].due <= due)
