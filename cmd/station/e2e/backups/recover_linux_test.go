@@ -254,6 +254,7 @@ func TestRecoverKeepsLosses(t *testing.T) {
 	old.post("cart:a")
 	old.run("station backup create --to " + good)
 	old.Shutdown()
+	old.start().crash() // ends the log, which would lead from the intact backup to all data
 	old.run("sed -i 's/^note:first/note:fir5t/; s/^items/itemz/' data/state/notes/state.tsv data/state/cart:a/state.tsv")
 	wantText(t, old.start().run("! station backup create"), "degraded")
 	old.post("cart:intact")
