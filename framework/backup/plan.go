@@ -122,11 +122,30 @@ func (r *restore) inspect(ctx context.Context, object id.Object, boot uint64, ex
 	if err != nil || found.Script == nil {
 		return found, err
 	}
-	stored, err := r.Sources.Instances.HasStored(ctx, cmp.Or(id.Object(r.As), object).Script())
+	script := cmp.Or(id.Object(r.As), object).Script()
+	if r.isArriving(ctx, script) {
+		return found, nil
+	}
+	stored, err := r.Sources.Instances.HasStored(ctx, script)
 	if !stored {
 		found.Script = nil
 	}
 	return found, err
+}
+
+// isArriving reports whether this station has only just joined, and has yet to receive a script from its running home.
+// It cannot tell yet whether the script has instances.
+func (r *restore) isArriving(ctx context.Context, script id.Object) bool {
+	if r.Sources.CheckInService(script) == nil {
+		return false
+	}
+	return slices.Contains(r.Cluster.ActivePeers(), r.Cluster.Home(script)) && r.isCopying(ctx, script)
+}
+
+// isCopying reports whether this station's replica of a script is incomplete.
+func (r *restore) isCopying(ctx context.Context, script id.Object) bool {
+	isOurs := func(c membership.Replica) bool { return c.Station == r.Station && c.Incomplete }
+	return slices.ContainsFunc(r.Cluster.Placement(ctx, script).Replicas, isOurs)
 }
 
 // selectItems sets r.items and r.targets, and drops the rest from r.backup.Absent. From then on, r.Only is empty only if the restore is
@@ -292,8 +311,7 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 
 // awaitComplete fails if this station keeps copying a script's instances. On Raft, restoring the script makes this station their home.
 func (r *restore) awaitComplete(ctx context.Context, script id.Object) error {
-	isCopying := func(c membership.Replica) bool { return c.Station == r.Station && c.Incomplete }
-	for began := time.Now(); slices.ContainsFunc(r.Cluster.Placement(ctx, script).Replicas, isCopying); {
+	for began := time.Now(); r.isCopying(ctx, script); {
 		if time.Since(began) > peerTimeout || !timeutil.Sleep(ctx, retryPause) {
 			return errs.New(errs.Unavailable, "replica_behind", "Nothing was restored, because station %q is still copying %q. "+
 				"Run the restore on station %q, or try again when the copy has finished.", r.Station, script, r.Cluster.Home(script))

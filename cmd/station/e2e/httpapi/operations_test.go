@@ -280,7 +280,8 @@ func operations() []row {
 		{name: "deleting a missing key", req: obj("delete_state", func(q *apiRequest) { q.key = "set &=ü" }),
 			status: 404, code: "no_such_key"},
 		{name: "the status", req: obj("status", nil),
-			status: 200, want: `\[{"object":"OBJ","queued":0,"retries":0,"running":false,"usage":{.*"state":.*},"warm":true}\]`},
+			status: 200,
+			want:   `\[{"condition":"normal","object":"OBJ","queued":0,"retries":0,"running":false,"usage":{.*"state":.*},"warm":true}\]`},
 		{name: "the log of operator changes", req: obj("logs", func(q *apiRequest) { q.levels, q.limit = []string{"INFO"}, 1 }),
 			status: 200, want: `[{"by":"operator","key":"set &=ü","level":"INFO","message":"state deleted"}]`},
 
