@@ -14,7 +14,8 @@ func nextCommit(before lineage.Position, key string) storage.Commit {
 	at := before.Next()
 	return storage.Commit{
 		Sequence: uint64(before), Position: uint64(at), Entries: []storage.Entry{{Message: fmt.Sprint(at.Number())}},
-		State: []storage.StateChange{{Key: key, Value: fmt.Append(nil, at.Number())}},
+		State:       []storage.StateChange{{Key: key, Value: fmt.Append(nil, at.Number())}},
+		Incarnation: lineage.CommitIDAt(before, "").Timeline,
 	}
 }
 
@@ -26,7 +27,7 @@ func TestCoalesceForgets(t *testing.T) {
 		c.Forget = forget
 		commits = append(commits, c)
 	}
-	if m, whole := coalesce(lineage.CommitID{Position: lineage.At(1, 2)}, commits); !whole || m.Forget != 7 {
+	if m, whole := coalesce(lineage.CommitIDAt(lineage.At(1, 2), ""), commits); !whole || m.Forget != 7 {
 		t.Errorf("Forget = %d, want 7", m.Forget)
 	}
 }
@@ -58,6 +59,7 @@ func TestCoalesceTimelines(t *testing.T) {
 func TestCoalesce(t *testing.T) {
 	at := func(n uint64) lineage.Position { return lineage.At(1, n) }
 	announced := storage.Commit{Sequence: uint64(at(5)), Position: uint64(at(5))}
+	announced.Incarnation = lineage.CommitIDAt(at(5), "").Timeline
 	file := nextCommit(at(4), "f")
 	file.Files = []storage.FileChange{{Upload: "u"}}
 	for name, c := range map[string]struct {
@@ -78,7 +80,7 @@ func TestCoalesce(t *testing.T) {
 		"file content":   {at(3), []storage.Commit{nextCommit(at(3), "a"), file}, "a=4 [4] 1/4", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, whole := coalesce(lineage.CommitID{Position: c.at}, c.commits)
+			m, whole := coalesce(lineage.CommitIDAt(c.at, ""), c.commits)
 			got, messages := "", []string{}
 			for _, s := range m.State {
 				got += fmt.Sprintf("%s=%s ", s.Key, s.Value)
