@@ -10,6 +10,7 @@ import (
 
 	"github.com/dbbasic/station/framework/backup/archives"
 	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/framework/code/sources"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/internal/timeutil"
@@ -313,8 +314,10 @@ func (r *restore) planObject(ctx context.Context, item Item) (p RestoredObject, 
 func (r *restore) awaitComplete(ctx context.Context, script id.Object) error {
 	for began := time.Now(); r.isCopying(ctx, script); {
 		if time.Since(began) > peerTimeout || !timeutil.Sleep(ctx, retryPause) {
-			return errs.New(errs.Unavailable, "replica_behind", "Nothing was restored, because station %q is still copying %q. "+
-				"Run the restore on station %q, or try again when the copy has finished.", r.Station, script, r.Cluster.Home(script))
+			return errs.New(errs.Unavailable, replica.CodeLagging,
+				"Nothing was restored, because station %q is still copying %q. "+
+					"Run the restore on station %q, or try again when the copy has finished.",
+				r.Station, script, r.Cluster.Home(script))
 		}
 	}
 	return nil

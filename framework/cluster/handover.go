@@ -87,7 +87,7 @@ func (n *Node) awaitCaughtUp(ctx context.Context, from, to id.Station, objects [
 }
 
 // isStall reports whether err means that a station does not catch up, as opposed to a reason to try again at once.
-func isStall(err error) bool { return err != nil && errs.From(err).Code == replica.CodeBehind }
+func isStall(err error) bool { return err != nil && errs.From(err).Code == replica.CodeLagging }
 
 // shedding is a batch of objects that the balancer is handing over in the background.
 type shedding struct {

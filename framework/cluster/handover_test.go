@@ -16,7 +16,7 @@ import (
 // The values of member.lag.
 var (
 	catchingUp = new(error)
-	stalling   = new(error(errs.New(errs.Unavailable, replica.CodeBehind, "The backlog does not shrink.")))
+	stalling   = new(error(errs.New(errs.Unavailable, replica.CodeLagging, "The backlog does not shrink.")))
 )
 
 // awaitLag implements Service.AwaitCaughtUp. Only the second station lags, and only the first script stalls.
@@ -84,7 +84,7 @@ func TestStalledHandover(t *testing.T) {
 	a, b := laggingPair(t, stalling)
 	for _, err := range []error{b.Move(t.Context(), "o00", "station2"), b.remove("station1")} {
 		if !isStall(err) || !strings.Contains(err.Error(), "does not shrink") {
-			t.Errorf("got %v, want %s with its cause", err, replica.CodeBehind)
+			t.Errorf("got %v, want %s with its cause", err, replica.CodeLagging)
 		}
 	}
 	if a.Home("o00") != "station1" {

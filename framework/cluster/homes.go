@@ -30,7 +30,7 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 		return err
 	}
 	if _, err := n.awaitCaughtUp(ctx, n.Home(object), to, []id.Object{object}); isStall(err) {
-		return errs.New(errs.Unavailable, replica.CodeBehind, "The object was not moved. %s", errs.From(err).Text())
+		return errs.New(errs.Unavailable, replica.CodeLagging, "The object was not moved. %s", errs.From(err).Text())
 	} else if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (n *Node) awaitUsable(ctx context.Context, object id.Object, station id.Sta
 		case !is.Incomplete:
 			return nil
 		case !timeutil.Sleep(ctx, minHeartbeatGap):
-			return errs.New(errs.Unavailable, replica.CodeBehind,
+			return errs.New(errs.Unavailable, replica.CodeLagging,
 				"Station %q is still copying %q, so the object was not moved. Try again when it has finished.", station, object)
 		}
 	}

@@ -153,7 +153,7 @@ func (r *removal) run(ctx context.Context) ([]id.Object, error) {
 // their calls fail until they have been copied. Otherwise, it refuses the removal.
 func (r *removal) overrideStall(ctx context.Context, why string) error {
 	if !r.force {
-		return errs.New(errs.Unavailable, replica.CodeBehind, "Station %q was not removed. %s With --force, "+
+		return errs.New(errs.Unavailable, replica.CodeLagging, "Station %q was not removed. %s With --force, "+
 			"calls fail until the copy has finished, and changes that cannot be copied are lost.", r.station, why)
 	}
 	var objects []id.Object

@@ -135,7 +135,7 @@ type ObjectStatus struct {
 	Running   bool       `json:"running"`         // a call is running or waiting
 	Queued    int        `json:"queued"`          // waiting calls
 	Warm      bool       `json:"warm"`            // the state is in memory
-	Retries   int        `json:"retries"`         // calls retried because of a concurrent write, since the station started
+	Retries   int        `json:"retries"`         // calls retried because of a concurrent write, since startup
 	Condition string     `json:"condition"`       // normal, frozen, state_lost or restore_unfinished
 	Remedy    string     `json:"remedy,omitzero"` // what to do about the condition; omitted if that is normal
 	Home      id.Station `json:"home"`

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/cluster/replica"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/internal/timeutil"
 	"github.com/dbbasic/station/framework/model"
@@ -75,7 +76,7 @@ func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.
 			return nil
 		}
 		if !timeutil.Sleep(ctx, pollInterval) {
-			return errs.New(errs.Unavailable, "replica_behind",
+			return errs.New(errs.Unavailable, replica.CodeLagging,
 				"Station %q has not fully replicated the object %q yet. Run \"station status %[2]s\" to see its progress.", station, object)
 		}
 	}

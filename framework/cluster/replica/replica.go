@@ -60,8 +60,8 @@ func (s Status) Of(script id.Object) Condition {
 	return s.Default
 }
 
-// CodeBehind is the error code for a replica that has not caught up.
-const CodeBehind = "replica_behind"
+// CodeLagging is the error code for a replica that has not caught up.
+const CodeLagging = "replica_behind"
 
 // Handover is a planned change of home.
 type Handover struct {

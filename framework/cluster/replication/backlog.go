@@ -33,7 +33,7 @@ const (
 // round is the last; see section 4.2.1 of Ongaro's "Consensus: Bridging Theory and Practice".
 //
 // If a round stalls or the rounds stop getting shorter, it returns the scripts that lag, and an errs.Unavailable with
-// the code replica.CodeBehind. It returns model.MovingError if a script has changed its home.
+// the code replica.CodeLagging. It returns model.MovingError if a script has changed its home.
 func (c *Replicator) AwaitCaughtUp(ctx context.Context, h replica.Handover) (lagging []id.Object, err error) {
 	var shortest time.Duration
 	var deadline time.Time // for a round that is shorter than all before it; zero during the first
@@ -49,7 +49,7 @@ func (c *Replicator) AwaitCaughtUp(ctx context.Context, h replica.Handover) (lag
 		case err != nil:
 			return scriptsOf(b.left), err
 		case len(b.left) > 0:
-			return scriptsOf(b.left), errs.New(errs.Unavailable, replica.CodeBehind,
+			return scriptsOf(b.left), errs.New(errs.Unavailable, replica.CodeLagging,
 				"Station %q stays at least %v behind on %s, because changes arrive as fast as it can copy them. "+
 					"Reduce the writes, or fix that station's network or disk.",
 				h.To, shortest.Round(time.Second), textutil.Some(scriptsOf(b.left)))
@@ -66,7 +66,7 @@ func (c *Replicator) AwaitCaughtUp(ctx context.Context, h replica.Handover) (lag
 // before the call. Unlike AwaitReplica, it works on any station, and waits for as long as the copying makes progress.
 // It calls progress with the number of objects that are done, and returns at once in a cluster of one.
 //
-// Errors: an errs.Unavailable with the code replica.CodeBehind if the copying stalls; model.MovingError if an
+// Errors: an errs.Unavailable with the code replica.CodeLagging if the copying stalls; model.MovingError if an
 // object moves or has no home.
 func (c *Replicator) AwaitReplicas(ctx context.Context, objects []id.Object, progress func(done int)) error {
 	if len(c.Registry.Stations()) == 1 {
@@ -287,7 +287,7 @@ func (b *backlog) stalled(ctx context.Context) error {
 	if !responded || head.Synced < b.epochs[object.Script()] {
 		cause = "Its home, station " + string(b.home) + ", is not running it."
 	}
-	return errs.New(errs.Unavailable, replica.CodeBehind,
+	return errs.New(errs.Unavailable, replica.CodeLagging,
 		`The replication of %s has made no progress for %v. %s See "station health".`,
 		textutil.Some(b.left), stallTime, cause)
 }

@@ -155,7 +155,7 @@ func (b *backlog) restore() {
 	if via := b.stations[b.rand.Intn(3)].now(); b.plant != plantEarlyRestore {
 		began := time.Now()
 		err := via.replicator.AwaitReplicas(via.ctx, b.names, func(int) {})
-		if err != nil && (errs.From(err).Code != replica.CodeBehind || time.Since(began) < 30*time.Second) {
+		if err != nil && (errs.From(err).Code != replica.CodeLagging || time.Since(began) < 30*time.Second) {
 			b.checker.fail("the restore fails after %v without a stall: %v", time.Since(began), err)
 		}
 		if err != nil { // it stays unfinished, and promises nothing
@@ -280,8 +280,8 @@ func TestBacklogThatDoesNotShrink(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		h := replica.Handover{From: home.name, To: next.name, Scripts: []id.Object{object}, Progress: func(int) {}}
 		lagging, err := home.replicator.AwaitCaughtUp(ctx, h)
-		if err == nil || errs.From(err).Code != replica.CodeBehind || len(lagging) != 1 {
-			t.Errorf("got %v and the lagging scripts %v, want %s", err, lagging, replica.CodeBehind)
+		if err == nil || errs.From(err).Code != replica.CodeLagging || len(lagging) != 1 {
+			t.Errorf("got %v and the lagging scripts %v, want %s", err, lagging, replica.CodeLagging)
 		}
 		stop()
 		client.Wait()

@@ -83,7 +83,7 @@ func TestMaintenanceGap(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 		first.Kill()
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // the probes must also see a gap that begins with the kill
 	})
 	done.Store(true)
 	writers.Wait()

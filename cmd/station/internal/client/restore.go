@@ -3,7 +3,6 @@ package client
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -225,7 +224,9 @@ func (c *call) awaitRestore(r request, preview func(*apitypes.RestoreResult)) (*
 		case e.Saving:
 			saving.Set(int64(e.Done))
 		case e.Replicating:
-			replicating = cmp.Or(replicating, cli.NewProgress(c.ErrOrStderr(), "Replicating", int64(e.Total)))
+			if replicating == nil {
+				replicating = cli.NewProgress(c.ErrOrStderr(), "Replicating", int64(e.Total))
+			}
 			replicating.Set(int64(e.Done))
 		default:
 			restoring.Set(int64(e.Done))

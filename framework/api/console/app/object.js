@@ -109,7 +109,8 @@ const conditions = {
 
 // Condition shows why an object refuses writes or may be half restored, and what to do about it.
 function Condition({ id }) {
-  const repairs = (summary.value?.problems || []).filter(problem => problem.kind === 'loss' || problem.kind === 'restore');
+  const problems = summary.value?.problems || [];
+  const repairs = problems.filter(problem => problem.kind === 'loss' || problem.kind === 'restore');
   const changes = repairs.map(problem => problem.advice).join();
   const [status, , reload] = useLoad(() => apiFetch(object(id, '/status')), [changes]);
   useEffect(() => {
@@ -117,7 +118,8 @@ function Condition({ id }) {
     const timer = setTimeout(reload, 2000); // no event announces the end of a freeze
     return () => clearTimeout(timer);
   }, [status]);
-  return status?.remedy && html`<div class="banner" role="alert"><b>${conditions[status.condition]}</b> ${status.remedy}</div>`;
+  if (!status?.remedy) return null;
+  return html`<div class="banner" role="alert"><b>${conditions[status.condition]}</b> ${status.remedy}</div>`;
 }
 
 const maxUsers = 8;
