@@ -1,6 +1,6 @@
 -- scripts/checklist.lua
 object.instances = { max = 50 } -- for each team
-object.access = "public" -- the team's object.before admits only members, and sets call.member and call.role
+object.access = "public" -- the team's object.before admits only members, and sets call.account
 
 local validate = require "station.validate"
 local layout, page = embed "lib/team.html", embed "page.html"
@@ -10,7 +10,8 @@ function GET(_, call)
   local name = call.instance:match("[^.]+$")
   local title = name:gsub("-", " "):gsub("^%l", string.upper)
   local main = html.render(page, { name = name, title = title })
-  return html.render(layout, { title = title, main = main, user = call.member, is_admin = call.role == "admin" }), 200, "text/html"
+  local values = { title = title, main = main, user = call.account.name, is_admin = call.account.role == "admin" }
+  return html.render(layout, values), 200, "text/html"
 end
 
 route("GET /live", function()
@@ -21,7 +22,7 @@ end)
 function change(message, call)
   local tasks = json.array()
   for _, task in ipairs(state.get("tasks", {})) do
-    if task.id == message.id then task.done_by = message.done and call.member or nil end
+    if task.id == message.id then task.done_by = message.done and call.account.name or nil end
     if not (message.clear and task.done_by) then table.insert(tasks, task) end
   end
   if message.add then

@@ -3,20 +3,24 @@ object.instances = { max = 5000, create = "setup", index = "summary", domain = "
 object.host = "*.teams.example.com"
 object.access = { GET = "public", POST = "public" } -- object.before checks the login
 object.mounts = { ["/lists"] = "checklist" }
-object.migrations = { "add_id" }
 object.redact = { "hash" } -- of an imported password
 
 local login = require "station.login"
 local plans = require "plans"
 local stripe = require "stripe"
 local validate = require "station.validate"
+local web = require "station.web"
 local page, settings = embed "page.html", embed "settings.html"
 route("GET /site.css", embed "lib/site.css" .. embed "lib/team.css")
 
 login.layout = embed "lib/team.html"
 login.api_keys = true
 login.send_emails = true -- for invitations and "I forgot my password"
-login.texts.name, login.texts.accounts = "Email address", "Members"
+login.roles = { "admin" } -- the menu on the page "Members"
+login.texts.name = "Email address"
+login.texts.accounts = "Members"
+login.texts.no_role = "member"
+login.texts.role_required = "Only admins can change the settings."
 object.error_page = html.render(login.layout, {
   title = "Error", main = '<h1>{{message}}</h1><p><a href="/">Back to your team</a><p><small>Reference: {{request_id}}</small>',
 })
@@ -48,16 +52,8 @@ function setup(request)
   return { token = token }
 end
 
--- Teams that were created with the recipe of version 0.2.0 have no ID.
-function add_id()
-  local summary = state.get("summary")
-  if not summary or summary.id then return end
-  summary.id = crypto.uuid()
-  state.set("summary", summary)
-end
-
 -- Logs the owner in, because the sign-up site cannot set a cookie for this host.
-route("GET /welcome", function(request, call)
+web.route("GET /welcome", { access = "public" }, function(request, call)
   local ticket = state.get("ticket")
   if ticket and ticket.hash == ticket_hash(tostring(request.token), ticket.name) then
     state.delete("ticket")
@@ -68,7 +64,7 @@ end)
 
 local open = { login = true, logout = true, welcome = true, ["site.css"] = true } -- by the first segment of the route
 
--- Guards every other route, and the checklists with their sockets.
+-- Guards every other route, and the checklists with their sockets. web.route and checklist.lua use call.account.
 function object.before(_, call)
   local section = call.route:match("/([^/]*)")
   if open[section] then return end
@@ -76,12 +72,13 @@ function object.before(_, call)
     if call.sender == "teams" or call.roles[1] == "operator" then return end
     fail(403, "internal", "You don't have access to this page.")
   end
-  -- Otherwise, a leaked key could change the domain that password links lead to.
+  -- Otherwise, a leaked key could change the team's domain or its subscription.
   if section ~= "api" and login.has_key(call) then fail(403, "api_only", "API keys work only under /api.") end
-  call.member, call.role = login.user(call)
-  if not call.member and section == "api" then fail(401, "key_required", "Send a valid API key as a bearer token.") end
-  if not call.member then return login.page(call) end
-  if section == "settings" and call.role ~= "admin" then fail(403, "admins_only", "Only admins can change the settings.") end
+
+  local name, role = login.user(call)
+  if not name and section == "api" then fail(401, "key_required", "Send a valid API key as a bearer token.") end
+  if not name then return login.page(call) end
+  call.account = { name = name, role = role }
 end
 
 -- teams.lua calls this daily. With a TTL, an undo skips the key, and a restore cannot revive it for long.
@@ -104,7 +101,9 @@ local function current_plan()
 end
 
 local function show(call, title, template, values, status)
-  values.title, values.user, values.is_admin = title, call.member, call.role == "admin"
+  values.title = title
+  values.user = call.account.name
+  values.is_admin = call.account.role == "admin"
   values.plan = current_plan()
   values.main = html.render(template, values)
   return html.render(login.layout, values), status or 200, "text/html"
@@ -117,9 +116,10 @@ local function list_notes(request)
   for i, row in ipairs(rows) do notes[i] = row.value end
   return { notes = notes, after = last }
 end
-route("GET /api/notes", list_notes)
 
-function GET(request, call)
+web.route("GET /api/notes", { access = "user" }, list_notes)
+
+web.route("GET /{$}", { access = "user" }, function(request, call)
   local values = list_notes(request)
   for _, note in ipairs(values.notes) do note.initial = note.from:upper():match("%w") end
   values.lists = {}
@@ -128,23 +128,25 @@ function GET(request, call)
     values.lists[i] = { name = name, label = name:gsub("-", " "):gsub("^%l", string.upper) }
   end
   return show(call, "Team " .. call.instance, page, values)
-end
+end)
 
-function POST(request, call)
-  if current_plan().is_full then fail(402, "plan_limit", "Your team has used its free notes. Upgrade to Pro to add more.") end
-  local note, _, problem = validate(request, { text = { max = 3000, label = "Your note" } })
-  if not note then fail(422, "bad_note", problem) end
+local NOTE = { text = { max = 3000, label = "Your note" } }
+
+local add_note = web.route("POST /{$}", { access = "user", input = NOTE }, function(note, call)
+  if current_plan().is_full then
+    fail(402, "plan_limit", "Your team has used its free notes. Upgrade to Pro to add more.")
+  end
   local summary = state.get("summary")
   summary.notes = summary.notes + 1
   state.set("summary", summary)
-  state.set(string.format("note:%08d", summary.notes), { from = call.member, text = note.text })
+  state.set(string.format("note:%08d", summary.notes), { from = call.account.name, text = note.text })
   return nil, 303, { Location = "/" }
-end
+end)
+
+local LIST = { name = { max = 30, trim = true, pattern = "%w[%w -]*" } }
 
 -- Opens a checklist, which exists from its first task.
-route("GET /lists", function(request)
-  local list, _, problem = validate(request, { name = { max = 30, trim = true, pattern = "%w[%w -]*" } })
-  if not list then fail(422, "bad_name", problem) end
+web.route("GET /lists", { access = "user", input = LIST }, function(list)
   return nil, 303, { Location = "/lists/" .. list.name:lower():gsub(" +", "-") }
 end)
 
@@ -157,9 +159,11 @@ local function show_settings(call, values, status)
   return show(call, "Settings", settings, values, status)
 end
 
-route("GET /settings", function(request, call) return show_settings(call, { paid = request.paid ~= nil }) end)
+web.route("GET /settings", { access = { "admin" } }, function(request, call)
+  return show_settings(call, { paid = request.paid ~= nil })
+end)
 
-route("POST /settings/checkout", function(_, call)
+web.route("POST /settings/checkout", { access = { "admin" } }, function(_, call)
   if current_plan().is_pro then return nil, 303, { Location = "/settings" } end
   local session = stripe.request("checkout/sessions", {
     mode = "subscription",
@@ -173,7 +177,7 @@ route("POST /settings/checkout", function(_, call)
 end)
 
 -- Opens Stripe's customer portal, where an admin can cancel, change the card and download invoices.
-route("POST /settings/subscriptions/{id}", function(request, call)
+web.route("POST /settings/subscriptions/{id}", { access = { "admin" } }, function(request, call)
   local subscription = state.get("subscription:" .. request.id) or fail(404, "no_subscription", "This subscription has ended.")
   local session = stripe.request("billing_portal/sessions", { customer = subscription.customer, return_url = origin(call) .. "/settings" })
   return nil, 303, { Location = session.url }
@@ -181,8 +185,8 @@ end)
 
 local DOMAIN = { domain = { trim = true, pattern = "%w[%w.-]*%.%a[%w-]+", message = "Enter a name such as team.your-company.com." } }
 
-route("POST /settings/domain", function(request, call)
-  local input, _, problem = validate(request, DOMAIN)
+web.route("POST /settings/domain", { access = { "admin" } }, function(request, call)
+  local input, _, problem = validate(request, DOMAIN) -- here, so that the page can show the problem in its form
   local domain, ours = input and input.domain:lower(), object.host:sub(2)
   if domain and (domain:find("%.[.-]") or domain:find("%.localhost$")) then problem = DOMAIN.domain.message end
   if domain and ("." .. domain):sub(-#ours) == ours then problem = "Enter a domain that you own." end
@@ -191,7 +195,7 @@ route("POST /settings/domain", function(request, call)
   return nil, 303, { Location = "/settings" }
 end)
 
-route("POST /settings/domain/remove", function(_, call)
+web.route("POST /settings/domain/remove", { access = { "admin" } }, function(_, call)
   local is_in_use = call.host == state.get("domain")
   state.delete("domain")
   return nil, 303, { Location = (is_in_use and "https://" .. object.host:gsub("%*", call.instance) or "") .. "/settings" }
@@ -245,18 +249,10 @@ function test_a_ticket_ends_when_the_account_changes(_, call)
   assert(not enters(token))
 end
 
-function test_an_older_team_gets_one_id()
-  state.set("summary", { notes = 0 })
-  add_id()
-  local id = state.get("summary").id
-  add_id()
-  assert(id and state.get("summary").id == id)
-end
-
 function test_pro_lifts_the_note_limit()
   setup(ada)
   stripe.enabled, plans.free_notes = true, 1
-  local function can_post() return (pcall(POST, { text = "Tea" }, { member = ada.name })) end
+  local function can_post() return (pcall(add_note, { text = "Tea" }, { account = ada, body = "", form = {} })) end
   assert(can_post() and not can_post())
   set_subscription{ id = "sub_1", status = "active" }
   assert(can_post())
@@ -307,7 +303,7 @@ function test_emails_a_password_link()
   test.answer(function(email) sent = email end)
   visit("POST /login/forgotten", { name = ada.name })
   test.advance(0)
-  assert(sent.text:find("/login/ada%40example.com/", 1, true))
+  assert(sent.text:find(".teams.example.com/login/ada%40example.com/", 1, true))
 end
 
 function test_only_admins_set_the_domain()
@@ -318,5 +314,8 @@ function test_only_admins_set_the_domain()
   assert(visit("GET /settings").body:find("_station.team.acme.com", 1, true))
   login.add("bob@example.com", nil, "admin")
   login.set_role(ada.name, "member")
-  assert(visit("POST /settings/domain/remove").status == 403)
+  for _, path in ipairs{ "domain", "domain/remove", "checkout", "subscriptions/sub_1" } do
+    assert(visit("POST /settings/" .. path).status == 403)
+  end
+  assert(visit("GET /settings").status == 403)
 end

@@ -2,16 +2,26 @@
 object.host = "teams.example.com"
 object.access = { GET = "public", POST = "public" }
 
+local verify_emails = false -- if true, a team is created only after its owner has followed an emailed link
+
+local login = require "station.login"
 local plans = require "plans"
 local stripe = require "stripe"
 local validate = require "station.validate"
-local page = embed "page.html"
+local web = require "station.web"
+local page, team_form = embed "page.html", embed "login.html"
 route("GET /site.css", embed "lib/site.css" .. embed "lib/team.css")
+
+-- This site has no accounts, so its page /login asks for a team.
+login.layout = embed "lib/team.html"
+login.templates.form = team_form
+login.texts.name = "Email address"
 
 local TEAM = {
   team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." },
   name = { type = "email", label = "Your email address" },
 }
+local name_taken = "That team name is taken."
 
 local relay = require "station.login.relay"
 relay("team", "*.teams.example.com") -- passes the callbacks of GitHub and other providers on to the teams
@@ -20,7 +30,8 @@ local function show_form(status, fields)
   for _, key in ipairs{ "team", "name" } do -- echoing a huge value would exceed the response limit
     if type(fields[key]) ~= "string" or #fields[key] > 1000 then fields[key] = nil end
   end
-  fields.plans, fields.example = plans, "acme." .. object.host
+  fields.plans = plans
+  fields.verify_emails = verify_emails
   return html.render(page, fields), status, "text/html"
 end
 
@@ -30,29 +41,52 @@ local function address_of(team, call)
   return port and "http://" .. team .. ".team.localhost" .. port or "https://" .. team .. "." .. object.host
 end
 
-function GET()
-  return show_form(200, {})
+-- Creates a team, and returns the URL that logs its owner in. Otherwise returns nil, a message and a status.
+local function create_team(team, owner, call)
+  local result, status = objects.create("team:" .. team, { name = owner.name, password = owner.password })
+  if status == 201 then return address_of(team, call) .. "/welcome?token=" .. result.token end
+  if status == 422 then return nil, result.error, status end
+  local is_taken = result.code == "object_exists" or result.code == "name_retired" -- a deleted team keeps its name
+  return nil, is_taken and name_taken or "We can't create your team right now. Please try again later.", status
 end
 
-function POST(request, call)
+web.route("GET /{$}", { access = "public" }, function() return show_form(200, {}) end)
+
+web.route("POST /{$}", { access = "public" }, function(request, call)
   local team = tostring(request.team or ""):lower()
-  local fields = { team = team, name = request.name }
-  local _, _, problem = validate(fields, TEAM)
-  if problem or team == "www" then
-    fields.error = problem or "That team name is taken."
-    return show_form(422, fields)
+  local function refuse(status, problem)
+    return show_form(status, { team = team, name = request.name, error = problem })
+  end
+  local _, _, invalid = validate({ team = team, name = request.name }, TEAM)
+  if invalid or team == "www" then return refuse(422, invalid or name_taken) end
+
+  if verify_emails then
+    if objects.exists("team:" .. team) then return refuse(409, name_taken) end
+    local is_sent, problem, status = login.sign_up(call, request.name, { team = team })
+    if not is_sent then return refuse(status, problem) end
+    return show_form(200, { name = request.name, is_sent = true })
   end
 
-  local result, status = objects.create("team:" .. team, { name = request.name, password = request.password })
-  if status == 201 then
-    return nil, 303, { Location = address_of(team, call) .. "/welcome?token=" .. result.token }
-  elseif result.code == "object_exists" or result.code == "name_retired" then -- a deleted team keeps its name
-    fields.error = "That team name is taken."
-  else
-    fields.error = status == 422 and result.error or "We can't create your team right now. Please try again later."
-  end
-  return show_form(status, fields)
+  local url, problem, status = create_team(team, request, call)
+  if not url then return refuse(status, problem) end
+  return nil, 303, { Location = url }
+end)
+
+-- Runs when the owner has followed the emailed link and has chosen a password.
+function login.on_sign_up(request, call)
+  local url, problem = create_team(request.team, request, call)
+  if not url then return nil, problem end
+  return nil, 303, { Location = url }
 end
+
+-- Sends a member to the team's own site, which asks for the password.
+web.route("GET /find", { access = "public" }, function(request, call)
+  local input = validate(request, { team = { max = 40, trim = true, pattern = "%w[%w-]*%w" } })
+  local team = input and input.team:lower()
+  if team and objects.exists("team:" .. team) then return nil, 303, { Location = address_of(team, call) } end
+  local main = html.render(team_form, { wrong = "There is no team with that name." })
+  return html.render(login.layout, { title = "Log in", main = main }), 404, "text/html"
+end)
 
 -- Events can arrive twice or out of order, so an event only says which subscription to look up.
 route("POST /stripe", function(_, call)
@@ -88,10 +122,23 @@ function test_long_input_is_refused()
   assert(test.request("POST /", { form = { team = "acme", name = long }, visitor = true }).status == 422)
 end
 
+-- Signs up, and follows the emailed link if there is one. Returns the last response.
+local function sign_up(password)
+  local link
+  test.answer(function(email) link = email.text:match("/login/%S+") end)
+  local form = { team = "Acme", name = "ada@example.com", password = password }
+  local response = test.request("POST /", { form = form, visitor = true })
+  test.advance(0)
+  return link and test.request("POST " .. link, { form = form, visitor = true }) or response
+end
+
+function test_members_find_their_team()
+  assert(test.request("GET /find?team=acme", { visitor = true }).status == 404)
+  sign_up("correct horse")
+  assert(test.request("GET /find?team=Acme", { visitor = true }).headers.location:find("//acme%."))
+end
+
 function test_each_name_is_given_out_once()
-  local function sign_up(password)
-    return test.request("POST /", { form = { team = "Acme", name = "ada@example.com", password = password }, visitor = true })
-  end
   assert(sign_up("short").status == 422)
   assert(not objects.exists("team:acme"))
   assert(sign_up("correct horse").status == 303)

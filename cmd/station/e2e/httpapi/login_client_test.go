@@ -214,6 +214,6 @@ func (d *device) enroll() (f secondFactor) {
 	d.t.Helper()
 	f.seed = strings.ReplaceAll(d.post("/login/factor", "action", "replace").find(`([A-Z2-7]{4} ){7}[A-Z2-7]{4}`), " ", "")
 	f.used = f.code(d.t, 0)
-	f.recovery = strings.Fields(d.post("/login/factor", "action", "enable", "otp", f.used).find(`(\w{4}(-\w{4}){3}\s*){10}`))
+	f.recovery = strings.Fields(d.post("/login/factor", "action", "enable", "otp", f.used).find(`(\w{4}(-\w{4}){5}\s*){10}`))
 	return f
 }

@@ -5,6 +5,7 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -29,7 +30,7 @@ const (
 )
 
 // accountChanges lists what can happen to an admin's account.
-var accountChanges = [4]struct {
+var accountChanges = [5]struct {
 	name  string
 	apply func(*testAccount)
 }{
@@ -37,12 +38,13 @@ var accountChanges = [4]struct {
 	{"second factor", func(a *testAccount) { a.factor = a.home.enroll() }},
 	{"removed", func(a *testAccount) { a.manage("remove", "") }},
 	{"demoted", func(a *testAccount) { a.manage("role", asMember) }},
+	{"reset", func(a *testAccount) { a.manage("reset", "") }},
 }
 
 // loginWay is a way to get a session.
 type loginWay struct {
 	name          string
-	want          [4]string                  // for each of accountChanges
+	want          [5]string                  // for each of accountChanges
 	prepare       func(*testAccount)         // optional; runs before the backup and the change
 	refresh       func(*testAccount)         // optional; runs just before the attempt
 	try           func(*testAccount) *device // returns the device that may now have a session
@@ -51,9 +53,9 @@ type loginWay struct {
 }
 
 var (
-	wantForSession = [4]string{asAdmin, noSession, noSession, asMember}
-	wantForLogin   = [4]string{asAdmin, afterCode, noSession, asMember}
-	wantForSignUp  = [4]string{asNewcomer, noSession, noSession, noSession} // the control account's name is released first
+	wantForSession = [5]string{asAdmin, noSession, noSession, asMember, noSession}
+	wantForLogin   = [5]string{asAdmin, afterCode, noSession, asMember, noSession}
+	wantForSignUp  = [5]string{asNewcomer, noSession, noSession, noSession, noSession} // the control account's name is released first
 )
 
 var loginWays = []loginWay{{
@@ -65,7 +67,7 @@ var loginWays = []loginWay{{
 	prepare: func(a *testAccount) { a.away.bearer = a.away.post("/issue", "name", a.name).last.Body },
 	try:     func(a *testAccount) *device { return a.away },
 }, {
-	name: "API key", want: [4]string{asAdmin, asAdmin, noSession, asMember}, // a program cannot enter a code
+	name: "API key", want: [5]string{asAdmin, asAdmin, noSession, asMember, noSession}, // a program cannot enter a code
 	prepare: func(a *testAccount) { a.away.bearer = a.home.createKey() },
 	try:     func(a *testAccount) *device { return a.away },
 }, {
@@ -95,7 +97,7 @@ var loginWays = []loginWay{{
 	try:     (*testAccount).useLink,
 }, {
 	name: "emailed link", want: wantForLogin,
-	prepare: (*testAccount).requestEmail,
+	prepare: func(a *testAccount) { a.requestEmail("/login/forgotten") },
 	try:     (*testAccount).useLink,
 }, {
 	name: "password change", want: wantForLogin, needsPassword: true,
@@ -116,6 +118,10 @@ var loginWays = []loginWay{{
 }, {
 	name: "provider sign-up", want: wantForSignUp,
 	try: func(a *testAccount) *device { return a.away.viaGitHub("GET", a.identity) },
+}, {
+	name: "pending sign-up", want: wantForSignUp, endsAtRestore: true,
+	prepare: func(a *testAccount) { a.requestEmail("/signup") },
+	try:     (*testAccount).useLink,
 }, {
 	name: "login.add", want: wantForSignUp,
 	try: func(a *testAccount) *device { return a.signUp("/add", "password", memberPassword) },
@@ -146,11 +152,11 @@ var loginWays = []loginWay{{
 	},
 	try: func(a *testAccount) *device { return a.away.post("/login/code", "otp", a.factor.recovery[0]) },
 }, {
-	name: "link that the admin created", want: [4]string{asOwner, asOwner, noSession, noSession},
+	name: "link that the admin created", want: [5]string{asOwner, asOwner, noSession, noSession, noSession},
 	prepare: (*testAccount).createLinkForOwner,
 	try:     (*testAccount).useLink,
 }, {
-	name: "link that the admin created, and provider", want: [4]string{asOwner, asOwner, noSession, noSession},
+	name: "link that the admin created, and provider", want: [5]string{asOwner, asOwner, noSession, noSession, noSession},
 	prepare: (*testAccount).createLinkForOwner,
 	try:     (*testAccount).useLinkAtProvider,
 }}
@@ -302,13 +308,20 @@ func (a *testAccount) createLinkForOwner() {
 	a.link = a.home.post("/login/accounts", "action", "link", "name", a.target).find(linkPath.String())
 }
 
-// requestEmail waits for the link. Preparing the other ways sends no emails, so the number of this one is known.
-func (a *testAccount) requestEmail() {
-	a.away.post("/login/forgotten", "name", a.name).want(http.StatusOK)
+// requestEmail posts the account's name to a path, and waits for the link. Each account gets only one such email.
+func (a *testAccount) requestEmail(path string) {
+	a.away.post(path, "name", a.name).want(http.StatusOK)
 	testenv.Eventually(a.away.t, "the link arrives", func() error {
-		email, err := os.ReadFile(filepath.Join(a.inbox, fmt.Sprint(a.change+1, ".eml")))
-		a.link = linkPath.FindString(strings.ReplaceAll(string(email), "=\r\n", ""))
-		return err
+		for number := 1; ; number++ {
+			email, err := os.ReadFile(filepath.Join(a.inbox, fmt.Sprint(number, ".eml")))
+			if err != nil {
+				return err
+			}
+			a.link = linkPath.FindString(strings.ReplaceAll(string(email), "=\r\n", ""))
+			if strings.Contains(a.link, "/"+url.QueryEscape(a.name)+"/") {
+				return nil
+			}
+		}
 	})
 }
 

@@ -164,8 +164,10 @@ route("GET /link", function(_, call) login.add("new") return (login.link(call, "
 	get := func(address, cookie string) stationtest.Response {
 		return stationtest.Send(t, s.Client, http.MethodGet, address, "", map[string]string{"Cookie": cookie})
 	}
-	for team, want := range map[string]string{"ada": "https://ada.com/login/", "bob": "https://bob.teams.example.com/login/"} {
-		if res := get("https://"+team+".teams.example.com/link", ""); !strings.Contains(res.Body, want) {
+	// Any of a tenant's admins, even a removed one, may control its own domain, so links never lead there.
+	for host, team := range map[string]string{"ada.com": "ada", "bob.teams.example.com": "bob"} {
+		want := "https://" + team + ".teams.example.com/login/"
+		if res := get("https://"+host+"/link", ""); !strings.Contains(res.Body, want) {
 			t.Errorf("got %v, want a link to %s", res, want)
 		}
 	}

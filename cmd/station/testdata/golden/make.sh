@@ -101,7 +101,7 @@ call PUT club ida
 as_user login -d 'name=ida&password=golden password'
 key=$(as_user login/keys -d 'action=create&name=golden' | grep -oE 'key_[A-Za-z0-9_-]+\.\w+')
 seed=$(as_user login/factor | tr -d ' ' | grep -oE '>[A-Z2-7]{32}<' | tr -d '<>')
-recovery=$(as_user login/factor -d "action=enable&otp=$(call GET "club/otp/$seed")" | grep -m 1 -oE '([a-z2-7]{4}-){3}[a-z2-7]{4}')
+recovery=$(as_user login/factor -d "action=enable&otp=$(call GET "club/otp/$seed")" | grep -m 1 -oE '([a-z2-7]{4}-){3,}[a-z2-7]{4}')
 echo "key=$key recovery=$recovery" >login.txt
 
 # A tenant with a mounted instance and a verified domain, and a retired name.

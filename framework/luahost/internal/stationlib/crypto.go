@@ -30,6 +30,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/commonpasswords"
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/sdk/errs"
@@ -296,6 +297,15 @@ func hashProblem(L *lua.LState) int {
 		return engine.Return(L, lua.LString(why))
 	}
 	return engine.Return(L, lua.LNil)
+}
+
+// isCommonPassword implements is_common_password(password), which only bundled modules receive.
+func isCommonPassword(L *lua.LState) int {
+	password := engine.String(L, 1)
+	engine.Charge(L, 100+len(password)/16)
+	isCommon, err := commonpasswords.Contains(password)
+	engine.Check(L, err)
+	return engine.Return(L, lua.LBool(isCommon))
 }
 
 // bcryptHash excludes the variant 2x, which marks the hashes of a faulty implementation.

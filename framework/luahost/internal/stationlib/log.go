@@ -49,9 +49,32 @@ func printLog(L *lua.LState) int {
 	return 0
 }
 
-// log adds a log entry. It replaces invalid UTF-8 instead of rejecting it, because authors often log data that they
-// have not inspected yet.
+// log adds a log entry.
 func (s *Runtime) log(L *lua.LState, level storage.Level, message string, fields lua.LValue) {
+	entry := s.newEntry(L, message, fields)
+	engine.Check(L, s.Object.Log(level, entry.Message, entry.Fields))
+}
+
+// logChange implements log_change(message, fields), which only bundled modules receive. It works like log.info, but
+// writes the entry only if the call succeeds, so that the log does not report a change that was rolled back.
+func logChange(L *lua.LState) int {
+	s := during(L, "log")
+	entry := s.newEntry(L, engine.String(L, 1), L.Get(2))
+	engine.Reserve(L, len(entry.Message)+len(entry.Fields))
+	s.changeLog = append(s.changeLog, entry)
+	return 0
+}
+
+// TakeChangeLog returns and forgets the entries that the last call passed to log_change.
+func (s *Runtime) TakeChangeLog() []storage.Entry {
+	entries := s.changeLog
+	s.changeLog = nil
+	return entries
+}
+
+// newEntry returns a log entry with only a message and fields. It replaces invalid UTF-8 instead of rejecting it,
+// because authors often log data that they have not inspected yet.
+func (s *Runtime) newEntry(L *lua.LState, message string, fields lua.LValue) storage.Entry {
 	engine.Charge(L, 16+len(message)/16)
 	if len(message) > s.Limits.Message {
 		engine.Abort(L, errs.New(errs.Limit, "log_message_limit",
@@ -72,7 +95,7 @@ func (s *Runtime) log(L *lua.LState, level storage.Level, message string, fields
 			data = nil
 		}
 	}
-	engine.Check(L, s.Object.Log(level, strings.ToValidUTF8(message, "\uFFFD"), data))
+	return storage.Entry{Message: strings.ToValidUTF8(message, "\uFFFD"), Fields: data}
 }
 
 // logPage is the number of entries fetched at once. Even at the maximum entry size, a page fits easily in a call's memory.

@@ -118,6 +118,11 @@ func (s *Runtime) reportUnsent(err error) error {
 	return err
 }
 
+// emailsPerHour implements emails_per_hour(), which only bundled modules receive. It returns the setting of that name.
+func emailsPerHour(L *lua.LState) int {
+	return engine.Return(L, lua.LNumber(of(L).Settings.Outgoing.MailRate))
+}
+
 // countRecipients adds n to the object's recipient count. It returns an error instead if that would exceed the hourly limit.
 func (s *Runtime) countRecipients(L *lua.LState, n int) error {
 	limit := s.Settings.Outgoing.MailRate

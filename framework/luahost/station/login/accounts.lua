@@ -7,11 +7,14 @@
 --                          identities = { [issuer] = subject }, factor = { secret, step, recovery },
 --                          browsers = { [token's hash] = { since, ends, proof, api, fixed, host } },
 --                          keys = { [key's hash] = { name, created, host } } }
---   login:identity:HASH  the name of the account to check for an issuer and a subject
+--   login:identity:HASH  the name of the account to check for an issuer and a subject, or { removal = KEY } with the
+--                        key that marks its account as removed
 --   login:removed:HASH   "removed" or "released", for the name of a removed account
 --   login:pending:HASH   an encrypted login that waits for its code
+--   login:signup:HASH    an encrypted sign-up that waits for its link
 
 local _, private = ...
+local audit = require "station.login.audit"
 local common = require "station.login.common"
 local say, text = common.say, common.text
 
@@ -64,14 +67,21 @@ function accounts.add(account)
     account.id = crypto.random_token()
   end
   accounts.save(account)
+  audit.change("account added", account.name, { role = account.role, imported = account.imported })
   return true
 end
 
 -- Returns the account that an identity belongs to. The account's own record decides, because its name may have been reused.
 function accounts.owner_of(issuer, subject)
   local name = state.get(identity_key(issuer, subject))
-  local account = name and accounts.find(name)
+  local account = type(name) == "string" and accounts.find(name)
   return account and (account.identities or {})[issuer] == subject and account or nil
+end
+
+-- Reports whether an identity belonged to a removed account whose name is still reserved.
+function accounts.is_removed_identity(issuer, subject)
+  local record = state.get(identity_key(issuer, subject))
+  return type(record) == "table" and state.get(record.removal) == "removed"
 end
 
 -- Connects an identity to an account, which the caller must save.
@@ -94,18 +104,31 @@ function accounts.end_sessions(account, kept)
 end
 
 -- Stores a new password's hash, or none. Ends the account's link, its identities, and its sessions except the given ones.
-function accounts.reset(account, hash, kept)
+function accounts.set_password(account, hash, kept)
   disconnect_providers(account) -- anyone with the old password could have connected one
   account.password, account.imported, account.link = hash, nil, nil
   accounts.end_sessions(account, kept)
+end
+
+-- Works like accounts.set_password, but also ends what an intruder could have created: API keys, and links for other
+-- accounts. The second factor stays.
+function accounts.end_credentials(account, hash)
+  account.keys = nil
+  account.term = nil
+  accounts.set_password(account, hash)
 end
 
 function accounts.remove(name)
   local account = accounts.peek(name)
   state.erase(accounts.key(name)) -- first, to make room in a full state
   if account then
+    local identities = account.identities or {}
     disconnect_providers(account)
+    for issuer, subject in pairs(identities) do
+      state.set(identity_key(issuer, subject), { removal = removal_key(name) })
+    end
     state.set(removal_key(name), "removed")
+    audit.change("account removed", account.name)
   end
   events.close(accounts.topic(name))
 end
@@ -114,6 +137,7 @@ end
 function accounts.release(name)
   if not accounts.is_removed(name) then return false end
   state.set(removal_key(name), "released")
+  audit.change("name released", folded(name))
   return true
 end
 
@@ -122,20 +146,30 @@ function accounts.set_role(name, role)
   role = accounts.role_of(role)
   if account.role == role then return end
   if role ~= "admin" then account.term = nil end -- ends the links that this user has created
+  audit.change("role changed", account.name, { from = account.role, to = role })
   account.role = role
   accounts.save(account)
   events.close(accounts.topic(name))
 end
 
+-- Returns a setting's list of roles in normal form. Raises the error `usage` if the setting is no such list.
+function accounts.roles_in(setting, usage)
+  if type(setting) ~= "table" then error(usage) end
+  local roles = {}
+  for index, role in pairs(setting) do
+    if type(index) ~= "number" or type(role) ~= "string" then error(usage) end
+    table.insert(roles, accounts.role_of(role) or error(usage))
+  end
+  return roles
+end
+
 -- Reports whether login.require_factor applies to an account.
 function accounts.requires_factor(account)
-  local roles = common.settings.require_factor
-  if type(roles) == "boolean" then return roles end
+  local setting = common.settings.require_factor
+  if type(setting) == "boolean" then return setting end
   local usage = 'login.require_factor must be true, false or a list of roles, such as { "admin" }'
-  if type(roles) ~= "table" then error(usage) end
-  for index, role in pairs(roles) do
-    if type(index) ~= "number" or type(role) ~= "string" then error(usage) end
-    if accounts.role_of(role) == account.role then return true end
+  for _, role in ipairs(accounts.roles_in(setting, usage)) do
+    if role == account.role then return true end
   end
   return false
 end

@@ -4,11 +4,16 @@
 
 local _, private = ...
 local count = private.count
+local audit = require "station.login.audit"
 local common = require "station.login.common"
 
 local codes = {}
 local step_length = 30 -- seconds
-local limits = { { wrong = 5, seconds = common.period }, { wrong = 20, seconds = 24 * 60 * 60 } } -- per account
+local recovery_length = 24 -- characters; earlier releases created codes with 16
+local limits = {
+  { name = "incorrect codes for an account", max = 5, seconds = common.period },
+  { name = "incorrect codes for an account", max = 20, seconds = 24 * 60 * 60 },
+}
 
 -- Turns each byte of a random hexadecimal string into one Base32 character, which keeps five of its bits.
 function codes.base32(hex)
@@ -23,17 +28,18 @@ function codes.grouped(code, separator) return code:gsub("....", "%0" .. separat
 local function normalized(code)
   if type(code) == "number" then return ("%06.0f"):format(code) end -- JSON drops leading zeros
   code = common.bounded(code):gsub("[%s-]", ""):upper()
-  return #code == 16 and code:gsub("[01]", { ["0"] = "O", ["1"] = "L" }) or code -- a recovery code has neither digit
+  local is_recovery = #code >= 16
+  return is_recovery and code:gsub("[01]", { ["0"] = "O", ["1"] = "L" }) or code -- a recovery code has neither digit
 end
 
 local function hash_of(factor, code) return crypto.hmac_sha256(factor.secret, code):sub(1, 32) .. " " end
 
--- Replaces a factor's recovery codes and returns them. Each has 80 random bits, so it needs neither a slow hash nor a rate limit.
+-- Replaces a factor's recovery codes and returns them. Each has 120 random bits, so it needs neither a slow hash nor a rate limit.
 function codes.new_recovery(factor)
   local list = {}
   factor.recovery = ""
   for i = 1, 10 do
-    local code = codes.base32(crypto.random_hex(16))
+    local code = codes.base32(crypto.random_hex(recovery_length))
     list[i], factor.recovery = codes.grouped(code:lower(), "-"), factor.recovery .. hash_of(factor, code)
   end
   return list
@@ -62,14 +68,16 @@ function codes.accept(account, code)
   local rest, found = factor.recovery:gsub(hash, "")
   if found > 0 and is_first_use() then
     factor.recovery = rest
+    audit.act_as(account.name)
+    audit.change("recovery code used", account.name)
     return true
   end
 
   local id, step = crypto.sha256(factor.secret .. factor.recovery), codes.step_of(factor.secret, code)
   local is_correct = step and step > factor.step
   for i, limit in ipairs(limits) do
-    local wrong, seconds = count("codes " .. i .. id, is_correct and 0 or 1, limit.seconds)
-    if wrong >= limit.wrong then return nil, common.try_again("too_many_codes", seconds), 429, "wrong_code" end
+    local wrong, seconds = audit.count(limit, "codes " .. i .. id, is_correct and 0 or 1, account.name)
+    if wrong >= limit.max then return nil, common.try_again("too_many_codes", seconds), 429, "wrong_code" end
   end
   if not (is_correct and is_first_use()) then return nil, common.say "wrong_code", 401, "wrong_code" end
   factor.step = step

@@ -81,6 +81,15 @@ function common.network(ip)
   return ip:gsub("::", (":0"):rep(8 - colons) .. ":"):match("^%x*:%x*:%x*") or ip
 end
 
+-- Returns the key under which rate limits count a caller.
+function common.client(call) return call.ip and common.network(call.ip) or "" end
+
+-- Returns object.host as a list.
+function common.hosts()
+  local host = object and object.host
+  return type(host) == "table" and host or { host }
+end
+
 -- Returns a path to redirect to, which is always local: //example.com and /\example.com lead to other sites.
 function common.local_path(path)
   path = common.bounded(path)

@@ -2,6 +2,7 @@
 
 local _, private = ...
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local codes = require "station.login.codes"
 local common = require "station.login.common"
 local pages = require "station.login.pages"
@@ -15,6 +16,7 @@ function factor.reset(name)
   if not account.factor then return end
   account.factor, account.link = nil, nil -- a link would now be enough to log in
   accounts.end_sessions(account)
+  audit.change("second factor reset", account.name)
 end
 
 -- Returns the seed that a session is offered. It is stored only after a correct code, but must survive a reload while the user is in the
@@ -32,8 +34,9 @@ local function setup(call, account, seed)
   return { qr = private.qr_code(uri), seed = codes.grouped(seed, " ") }
 end
 
--- Saves a change of the factor. Only this browser stays logged in, with a new token.
-local function save(call, account, browser)
+-- Saves and logs a change of the factor. Only this browser stays logged in, with a new token.
+local function save(call, account, browser, change)
+  audit.change(change, account.name)
   accounts.end_sessions(account)
   sessions.inherit(browser)
   sessions.set_cookie(call, account, crypto.random_token(), {})
@@ -57,7 +60,7 @@ pages.route({ "GET /login/factor", "POST /login/factor" }, function(request, cal
   elseif action == "disable" and account.factor then
     if is_required then fail(403, "factor_required", say "factor_required") end
     account.factor = nil
-    save(call, account, browser)
+    save(call, account, browser, "second factor turned off")
     return nil, 303, { Location = values.back }
   end
 
@@ -65,7 +68,7 @@ pages.route({ "GET /login/factor", "POST /login/factor" }, function(request, cal
     values.setup = setup(call, account, offered_seed(call, token))
   elseif action == "enable" or action == "codes" then
     values.recovery = table.concat(codes.new_recovery(account.factor), "\n")
-    save(call, account, browser)
+    save(call, account, browser, action == "enable" and "second factor set up" or "recovery codes replaced")
   else
     values.status, values.can_disable = say("factor_status", { count = codes.recovery_left(account.factor) }), not is_required
   end

@@ -5,6 +5,7 @@
 
 local _, private = ...
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local codes = require "station.login.codes"
 local common = require "station.login.common"
 local pages = require "station.login.pages"
@@ -15,9 +16,11 @@ local say = common.say
 local finish = { methods = {} }
 
 local pending_ttl = 600 -- seconds
-local max_pending = 20  -- per account and client, so that someone who knows the password cannot block the user
+-- Counted per account and client, so that someone who knows the password cannot block the user.
+local pending_limit = { name = "logins that wait for a code", max = 20, seconds = pending_ttl }
 
 local function complete(call, account, grant)
+  audit.act_as(account.name)
   finish.methods[grant.method](call, account, grant)
   sessions.inherit(nil)
   sessions.set_cookie(call, account, grant.token or crypto.random_token(), { proof = grant.proof, fixed = grant.fixed })
@@ -37,9 +40,9 @@ function finish.login(call, name, grant)
   if not account.factor then return complete(call, account, grant) end
 
   local _, owner, known = sessions.of_cookie(call)
-  local client = owner and owner.name == account.name and crypto.sha256(known) or call.ip and common.network(call.ip) or ""
-  local started, seconds = private.count("pending " .. client .. stamp(account), 1, pending_ttl)
-  if started >= max_pending then fail(429, "too_many_logins", common.try_again("too_many_logins", seconds)) end
+  local client = owner and owner.name == account.name and crypto.sha256(known) or common.client(call)
+  local started, seconds = audit.count(pending_limit, "pending " .. client .. stamp(account), 1, account.name)
+  if started >= pending_limit.max then fail(429, "too_many_logins", common.try_again("too_many_logins", seconds)) end
   local token = crypto.random_token()
   grant.name, grant.stamp, grant.ends = account.name, stamp(account), time.now() + pending_ttl
   state.set(pending_key(token), crypto.encrypt(token, json.encode(grant), private.tenant_host() or ""), { ttl = pending_ttl })

@@ -2,6 +2,7 @@
 
 local _, private = ...
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local common = require "station.login.common"
 local pages = require "station.login.pages"
 local sessions = require "station.login.sessions"
@@ -30,6 +31,7 @@ local function create(account, name)
   account.keys = account.keys or {}
   account.keys[crypto.sha256(token)] = { name = name, created = math.floor(time.now()), host = private.tenant_host() }
   accounts.save(account)
+  audit.change("API key created", account.name, { key_name = name })
   return sessions.credential("key", token, account)
 end
 

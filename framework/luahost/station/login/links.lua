@@ -1,51 +1,23 @@
 -- The password links of station.login, and the emails that carry them.
 
-local _, private = ...
-local count = private.count
-
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local common = require "station.login.common"
 local finish = require "station.login.finish"
 local pages = require "station.login.pages"
 local passwords = require "station.login.passwords"
 local sessions = require "station.login.sessions"
+local signup = require "station.login.signup"
+local urls = require "station.login.urls"
 local say, text = common.say, common.text
 
 local links = {}
-local objects = objects -- a script may use this name for a global of its own
 
 local hour = 60 * 60
 local link_ttl = 7 * 24 * hour
-local max_resets = 10        -- requests for a password link per hour and IP address
-local max_reset_emails = 40  -- emails per hour for such requests; keep this below half of the station's emails_per_hour
-
--- Encodes a name as a path segment. A segment cannot contain / or \, or be "." or "..", so those characters become ~2F, ~5C and ~2E.
-local function to_segment(name)
-  local unsafe = name:find("^%.%.?$") and "%." or "[/\\~]"
-  return html.url((name:gsub(unsafe, function(c) return ("~%02X"):format(c:byte()) end)))
-end
-
-local function from_segment(segment)
-  return (text(segment):gsub("~(%x%x)", { ["2E"] = ".", ["2F"] = "/", ["5C"] = "\\", ["7E"] = "~" }))
-end
-
--- Returns the site's URL, or nil. objects.url does not know the object.host of a draft or of a copy.
-local function own_url(call)
-  local host = object and object.host
-  if type(host) == "table" then host = host[1] end
-  return host and (call.instance and objects.url(call.object) or "https://" .. host)
-end
-
--- At /objects/ID, a visitor can send any IP address as the host, and would receive the secret of a link that is built from that host.
-local function check_address(call)
-  if common.settings.address or own_url(call) then return end
-  if common.settings.send_emails then
-    error("login.send_emails requires object.host or login.address, so that links lead to this site")
-  end
-  if text(call.path):find("^/objects/") and call.roles[1] ~= "operator" then
-    fail(403, "forbidden", "Password links are not available at this address. The website's owner can fix this by setting object.host.")
-  end
-end
+local request_limit = { name = "password links for an IP address", max = 10, seconds = hour }
+-- Keep this below half of the station's emails_per_hour.
+local email_limit = { name = "password links for the site", max = 40, seconds = hour }
 
 -- Returns the random ID of a user's time in their role. It does not come back if the role or the name does.
 local function term_of(name)
@@ -59,17 +31,14 @@ end
 
 -- Works like login.link, but the new link replaces the previous one only when the caller saves the account.
 local function new_link(call, account, creator)
-  check_address(call)
-  local token, settings = crypto.random_token(), common.settings
+  urls.check(call)
+  local token = crypto.random_token()
   account.link = { hash = crypto.sha256(token), ends = time.now() + link_ttl }
   if creator and creator ~= account.name then
     account.link.by, account.link.term = crypto.encrypt(token, creator), term_of(creator) -- a removed name must not stay readable
   end
-  local is_known = creator and call.roles[1] ~= "operator" and not call.host:find(".localhost", 1, true)
-  local url = (settings.send_emails or not is_known) and own_url(call) -- an email never contains the request's host
-  local address = settings.address or url or (call.secure and "https://" or "http://") .. call.host
-  if call.instance then address = address:gsub("%*", call.instance) end
-  return address .. "/login/" .. to_segment(account.name) .. "/" .. token, not (settings.address or is_known)
+  local base, is_guess = urls.base(call, creator ~= nil)
+  return urls.link(base, account.name, token), is_guess
 end
 
 function links.create(call, name)
@@ -77,6 +46,19 @@ function links.create(call, name)
   local account = accounts.existing(name)
   local link, is_guess = new_link(call, account, creator)
   accounts.save(account)
+  audit.change("password link created", account.name)
+  return link, is_guess
+end
+
+-- Ends all of an account's credentials, and returns a new link as links.create does.
+function links.reset(call, name)
+  local creator = sessions.user(call)
+  local account = accounts.existing(name)
+  account.factor = nil -- also ends its pending logins
+  accounts.end_credentials(account)
+  local link, is_guess = new_link(call, account, creator)
+  accounts.save(account)
+  audit.change("account reset", account.name)
   return link, is_guess
 end
 
@@ -89,24 +71,25 @@ end
 -- Any visitor can request a link, at most once an hour per account. The response does not reveal whether the account exists.
 pages.route({ "POST /login/forgotten" }, function(request, call)
   if not common.settings.passwords then fail(403, "no_passwords", say "no_passwords") end -- or a mailbox could replace the provider
-  check_address(call) -- first, so that the response is the same for every name
+  urls.check(call) -- first, so that the response is the same for every name
   if text(request.name) == "" then
     return pages.form(call, 422, { wrong = say "enter_email", back = request.back })
   end
-  local own = "resets " .. (call.ip and common.network(call.ip) or "")
-  for key, limit in pairs{ [own] = max_resets, resets = max_reset_emails } do
-    local requests, seconds = count(key, 0, hour)
-    if requests >= limit then
+  local own = "resets " .. common.client(call)
+  for key, limit in pairs{ [own] = request_limit, resets = email_limit } do
+    local requests, seconds = audit.count(limit, key, 0)
+    if requests >= limit.max then
       return pages.form(call, 429, { wrong = common.try_again("too_many_links", seconds), name = request.name, back = request.back })
     end
   end
-  count(own, 1, hour)
+  audit.count(request_limit, own, 1)
 
   local account, now = accounts.find(request.name), time.now()
   if account and (account.asked or 0) < now - hour and links.mail(account, (new_link(call, account))) then
     account.asked = now
     accounts.save(account)
-    count("resets", 1, hour)
+    audit.change("password link requested", account.name)
+    audit.count(email_limit, "resets", 1)
   end
   local asked = say("asked", { name = common.bounded(request.name) })
   return pages.form(call, 200, { asked = asked, name = request.name, back = request.back })
@@ -129,15 +112,19 @@ end
 -- Uses up the link in grant.link, and stores the password in grant.hash, if there is one. The second factor stays.
 function finish.methods.link(_, account, grant)
   links.invited(account.name, grant.link)
-  account.keys, account.term = nil, nil -- an intruder could have created keys, or links for other accounts
-  accounts.reset(account, grant.hash)
+  accounts.end_credentials(account, grant.hash)
+  audit.change("password link used", account.name)
 end
 
 pages.route({ "GET /login/{name}/{token}", "POST /login/{name}/{token}" }, function(request, call)
   common.check_origin(call)
-  local account, wrong = links.invited(from_segment(request.name), request.token), nil
+  local name = urls.from_segment(request.name)
+  local pending = signup.find(name, request.token)
+  if pending then return signup.serve(pending, request, call) end
+
+  local account, wrong = links.invited(name, request.token), nil
   if call.method == "POST" then
-    wrong = passwords.problem(request.password)
+    wrong = passwords.problem(request.password, account.name)
     if not wrong then
       local grant = { method = "link", link = request.token, hash = passwords.hash(request.password) }
       return finish.login(call, account.name, passwords.with_proof(request.password, grant))

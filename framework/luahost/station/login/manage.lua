@@ -9,10 +9,11 @@ local passwords = require "station.login.passwords"
 local sessions = require "station.login.sessions"
 local say = common.say
 
-local function new_link(call, name)
-  local link, is_guess = links.create(call, name)
+-- Emails a new link if that is possible, and returns the template's values that show it.
+local function show_link(name, link, is_guess)
   local is_mailed = links.mail(accounts.existing(name), link)
-  return { link = link, is_guess = is_guess, about_link = say(is_mailed and "link_emailed" or "send_link", { name = name }) }
+  local about_link = say(is_mailed and "link_emailed" or "send_link", { name = name })
+  return { link = link, is_guess = is_guess, about_link = about_link }
 end
 
 -- Performs an action, and returns the template's values that describe the result.
@@ -20,7 +21,7 @@ local function perform(call, action, name, role)
   local named = { name = name }
   if action == "add" then
     local _, wrong = passwords.add(name, nil, role)
-    if not wrong then return new_link(call, name) end
+    if not wrong then return show_link(name, links.create(call, name)) end
     return { wrong = wrong, removed = accounts.is_removed(name) and { name = name, warning = say("release_warning", named) } }
   elseif action == "release" then
     return accounts.release(name) and { done = say("released", named), name = name } or { wrong = say("not_removed", named) }
@@ -30,19 +31,39 @@ local function perform(call, action, name, role)
   if not account then return { wrong = say("account_gone", named) } end
   local is_own = account.name == sessions.user(call)
   if action == "link" then
-    return new_link(call, name)
+    return show_link(name, links.create(call, name))
+  elseif action == "reset" then
+    if is_own then return { wrong = say "own_reset" } end
+    local values = show_link(name, links.reset(call, name))
+    values.done = say("was_reset", named)
+    return values
   elseif action == "reset_factor" then
     if is_own then return { wrong = say "own_factor" } end
     factor.reset(name)
-    log.info("reset a second factor", { account = account.name, by = sessions.user(call) or "operator" })
     return { done = say("factor_was_reset", named) }
   elseif action ~= "remove" and action ~= "role" then
-    fail(422, "unknown_action", "The action must be add, role, link, reset_factor, remove or release.")
+    fail(422, "unknown_action", "The action must be add, role, link, reset, reset_factor, remove or release.")
   elseif is_own and (action == "remove" or accounts.role_of(role) ~= "admin") then
     return { wrong = say "own_account" } -- so that a site keeps at least one admin
   end
   if action == "role" then accounts.set_role(name, role) else accounts.remove(name) end
   return {}
+end
+
+-- Returns a menu of the roles in login.roles, or false if the site lists none. It always offers "admin", and also the
+-- current role, so that pressing Save changes nothing.
+local function role_menu(current)
+  local usage = 'login.roles must be a list of roles, such as { "editor", "admin" }'
+  local roles = accounts.roles_in(common.settings.roles, usage)
+  if #roles == 0 then return false end
+  table.insert(roles, "admin")
+  if current then table.insert(roles, current) end
+  local options, is_listed = {}, {}
+  for _, role in ipairs(roles) do
+    if not is_listed[role] then table.insert(options, { role = role, is_selected = role == current }) end
+    is_listed[role] = true
+  end
+  return { options = options }
 end
 
 pages.route({ "GET /login/accounts", "POST /login/accounts" }, function(request, call)
@@ -59,6 +80,11 @@ pages.route({ "GET /login/accounts", "POST /login/accounts" }, function(request,
   values.search = common.bounded(request.search)
   values.rows, values.more = accounts.list{ after = common.text(request.after), search = values.search }
   local user = sessions.user(call)
-  for _, row in ipairs(values.rows) do row.role_for, row.is_own = say("role_for", row), row.name == user end
+  values.role_menu = role_menu()
+  for _, row in ipairs(values.rows) do
+    row.role_for = say("role_for", row)
+    row.role_menu = role_menu(row.role)
+    row.is_own = row.name == user
+  end
   return pages.show(call, "accounts", say "accounts", values, values.wrong and 422)
 end)

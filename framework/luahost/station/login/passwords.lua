@@ -1,10 +1,9 @@
 -- The passwords of station.login: checking them within the rate limits, changing them, and importing them.
 
 local _, private = ...
--- count(key, n, seconds) adds n to a counter in memory, which a rollback does not undo. It returns the previous count and the seconds left.
-local count = private.count
 
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local codes = require "station.login.codes"
 local common = require "station.login.common"
 local finish = require "station.login.finish"
@@ -14,8 +13,10 @@ local period, say, text = common.period, common.say, common.text
 
 local passwords = {}
 
-local attack_threshold = 200 -- after this many failed logins from unknown browsers in a period, each IP address gets only one attempt
-local max_password = 1024    -- bytes
+local max_password = 1024 -- bytes
+local client_limit = { name = "failed logins for a client", max = common.max_failures, seconds = period }
+-- Counts only unknown browsers. Once it is reached, each IP address gets only one attempt.
+local site_limit = { name = "failed logins for the site", max = 200, seconds = period }
 
 -- Returns a password in Unicode normal form, because keyboards may send "ü" as one code point or as two.
 local function normalized(password)
@@ -23,12 +24,34 @@ local function normalized(password)
   return #password <= 3 * max_password and utf8.normalize(password) or password -- anything longer is too long even after normalization
 end
 
--- Returns the reason why a password cannot be chosen, or nil.
-function passwords.problem(password)
+-- Reports whether a password is the name of its account or of the site, or a part of one, such as the "ada" of
+-- "ada@example.com". It ignores case.
+local function is_name(password, account_name)
+  local wanted = utf8.key(password)
+  local instance = private.call_field "instance" or "*"
+  local names = { account_name, private.call_field "object", unpack(common.hosts()) }
+  for _, name in ipairs(names) do
+    name = utf8.key((name:gsub("^%*", instance))) or ""
+    if name == wanted then return true end
+    for part in name:gmatch("[^@]+") do
+      if part == wanted then return true end
+    end
+    for part in name:gmatch("[^@.:]+") do
+      if part == wanted then return true end
+    end
+  end
+  return false
+end
+
+-- Returns the reason why a password cannot be chosen for the named account, or nil.
+function passwords.problem(password, name)
   password = normalized(password)
   if not common.settings.passwords then return say "no_passwords" end
   if (utf8.len(password) or #password) < 8 then return say "short_password" end
   if #password > max_password then return say "long_password" end
+  if common.is_on "allow_weak_passwords" then return nil end
+  if private.is_common_password(password) then return say "common_password" end
+  if is_name(password, name) then return say "name_as_password" end
 end
 
 function passwords.hash(password) return crypto.hash_password(normalized(password)) end
@@ -70,18 +93,19 @@ local function first_factor(call, name, password)
   if not browser or browser.api or browser.fixed or accounts.key(account.name) ~= key then browser, account = nil, state.get(key) end
 
   local own = "wrong " .. (browser and crypto.sha256(token) or call.ip and common.network(call.ip) or key) -- Unix sockets have no IP
-  local tries = not browser and count("wrong", 0, period) >= attack_threshold and 1 or common.max_failures
-  local failures, seconds = count(own, 0, period)
+  local is_under_attack = not browser and audit.count(site_limit, "wrong", 0) >= site_limit.max
+  local tries = is_under_attack and 1 or client_limit.max
+  local failures, seconds = audit.count(client_limit, own, 0)
   if failures >= tries then return nil, common.try_again("too_many_logins", seconds), 429 end
 
   -- Parallel guesses all get this far. The count after the slow hash decides which of them learn their result.
   local correct = matches(text(password), account, browser, token)
-  failures, seconds = count(own, correct and 0 or 1, period)
+  failures, seconds = audit.count(client_limit, own, correct and 0 or 1, account and account.name)
   if failures >= tries then return nil, common.try_again("too_many_logins", seconds), 429 end
   if correct then return account end
 
-  -- Every login starts a new counter for a browser, so one member could reach attack_threshold if known browsers counted for the site.
-  if not browser then count("wrong", 1, period) end
+  -- Every login starts a new counter for a browser, so one member could reach site_limit if known browsers counted for the site.
+  if not browser then audit.count(site_limit, "wrong", 1) end
   return nil, say "wrong_login", 401
 end
 
@@ -114,6 +138,7 @@ function passwords.check(call, name, password, code)
     finish.methods.password(call, account, grant)
   end
   sessions.inherit(nil)
+  audit.act_as(account.name)
   return account.name
 end
 
@@ -127,20 +152,25 @@ end)
 
 function passwords.set(call, name, password)
   local account, kept = accounts.existing(name), {}
-  local wrong = passwords.problem(password)
+  local wrong = passwords.problem(password, account.name)
   if wrong then return nil, wrong end
   local browser, owner, token = sessions.of_call(call)
   if browser and owner.name == account.name then
+    audit.act_as(account.name)
     -- A first password would outlast the provider's session.
     if account.identities and not account.password and browser.ends > time.now() then return nil, say "needs_link" end
     browser.proof = nil -- it would accept the old password
     kept[crypto.sha256(token)] = browser
   end
-  accounts.reset(account, passwords.hash(password), kept)
+  accounts.set_password(account, passwords.hash(password), kept)
+  audit.change("password changed", account.name)
   return true
 end
 
-function finish.methods.change(_, account, grant) accounts.reset(account, grant.hash) end
+function finish.methods.change(_, account, grant)
+  accounts.set_password(account, grant.hash)
+  audit.change("password changed", account.name)
+end
 
 -- The station hides cookies from a form that another site submits, so such a request is not logged in.
 pages.route({ "GET /login/password", "POST /login/password" }, function(request, call)
@@ -154,7 +184,7 @@ pages.route({ "GET /login/password", "POST /login/password" }, function(request,
   end
   if call.method ~= "POST" then return respond(200) end
 
-  local wrong = passwords.problem(request.new_password)
+  local wrong = passwords.problem(request.new_password, name)
   if wrong then return respond(422, wrong) end
   local correct, refusal, status = first_factor(call, name, request.current_password)
   if not correct then return respond(status, status == 401 and say "wrong_password" or refusal) end
@@ -165,7 +195,7 @@ end)
 
 function passwords.add(name, password, role)
   local account, wrong = accounts.new(name, role)
-  wrong = wrong or password and passwords.problem(password)
+  wrong = wrong or password and passwords.problem(password, account.name)
   if wrong then return nil, wrong end
   account.password = password and passwords.hash(password) or nil
   return accounts.add(account)

@@ -4,6 +4,7 @@ local _, private = ...
 local count = private.count
 
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local base64url = require "station.login.base64url"
 local common = require "station.login.common"
 local finish = require "station.login.finish"
@@ -17,6 +18,7 @@ local providers = {}
 
 local attempt_ttl = 600 -- seconds for logging in at a provider
 local max_back = 400    -- bytes of a path to return to, which must fit in a cookie
+local failure_limit = { name = "failed logins at a provider", max = common.max_failures, seconds = period }
 
 -- Fails with a text for the visitor. The optional reason goes only to the log.
 local function refuse(provider, status, key, reason)
@@ -27,6 +29,9 @@ end
 -- Adds an account for an unknown identity if the site wants one. It never returns an existing account, whatever the claims say.
 local function sign_up(provider, claims)
   if not provider.account then refuse(provider, 403, "provider_unknown", "the identity is not connected to an account") end
+  if accounts.is_removed_identity(provider.issuer, claims.sub) then
+    refuse(provider, 403, "provider_unknown", "the identity belongs to a removed account; release that account's name")
+  end
   local name, role = provider.account(claims)
   if not name then
     local names = {} -- the values are personal data
@@ -70,6 +75,7 @@ function finish.methods.provider(call, account, grant)
     refuse(provider, 409, "provider_failed", "the account already has another identity at this provider; a password link replaces it")
   end
   accounts.connect(account, provider.issuer, grant.subject)
+  if not former then audit.change("provider connected", account.name, { provider = provider.name }) end
 end
 
 local function callback_url(call, provider)
@@ -109,11 +115,11 @@ local function finish_attempt(provider, request, call)
     refuse(provider, 401, "provider_failed", "the attempt has expired, was replaced by a newer one, or began on another host name")
   end
 
-  local own = "provider " .. (call.ip and common.network(call.ip) or "")
-  local failures, seconds = count(own, 0, period)
-  if failures >= common.max_failures then fail(429, "too_many_logins", common.try_again("too_many_logins", seconds)) end
+  local own = "provider " .. common.client(call)
+  local failures, seconds = audit.count(failure_limit, own, 0)
+  if failures >= failure_limit.max then fail(429, "too_many_logins", common.try_again("too_many_logins", seconds)) end
   if common.bounded(request.code) == "" then
-    count(own, 1, period)
+    audit.count(failure_limit, own, 1)
     local reason = text(request.error) .. " " .. text(request.error_description)
     refuse(provider, 401, "provider_failed", "the provider sent no code: " .. reason:sub(1, 500))
   end
@@ -121,7 +127,7 @@ local function finish_attempt(provider, request, call)
   if is_down then refuse(provider, 502, "provider_down", problem) end
   if claims and count("used " .. seed, 1, attempt_ttl) > 0 then claims, problem = nil, "the callback was replayed" end
   if not claims then
-    count(own, 1, period)
+    audit.count(failure_limit, own, 1)
     refuse(provider, 401, "provider_failed", problem)
   end
 

@@ -4,6 +4,7 @@ local _, private = ...
 local scratch, tenant_host = private.scratch, private.tenant_host
 
 local accounts = require "station.login.accounts"
+local audit = require "station.login.audit"
 local base64url = require "station.login.base64url"
 local common = require "station.login.common"
 local text = common.text
@@ -13,6 +14,7 @@ local events = events -- a script may use this name for a global of its own
 
 local day = 24 * 60 * 60
 local session_ttl = 30 * day -- counted from the last visit, or from the login if that was at a provider
+local max_age = 365 * day    -- counted from the login, however often the session is used
 local recent = 15 * 60       -- seconds after a login in which the user can add or change credentials
 local max_browsers = 50      -- per account; logging in on another browser logs out the oldest browser
 
@@ -63,7 +65,11 @@ end
 -- Works like sessions.of_call, but only for a session that has not ended. Its user may still have to set up a second factor.
 function sessions.current(call)
   local browser, account, token, hash = sessions.of_call(call)
-  if browser and browser.ends >= time.now() and not common.is_mounted(call) then return browser, account, token, hash end
+  if not browser or common.is_mounted(call) then return nil end
+  local now = time.now()
+  if browser.ends < now or (browser.since or now) + max_age < now then return nil end
+  audit.act_as(account.name)
+  return browser, account, token, hash
 end
 
 function sessions.is_recent(browser) return (browser.since or 0) > time.now() - recent end
@@ -76,10 +82,22 @@ function sessions.refuse_key()
   if has_key then fail(403, "key_not_allowed", common.say "key_not_allowed") end
 end
 
-local function set_end(name, hash, ends)
+local function update(name, hash, field, value)
   local account = accounts.existing(name)
-  account.browsers[hash].ends = ends
+  account.browsers[hash][field] = value
   accounts.save(account)
+end
+
+-- Postpones the end of a session that is in use, at most once a day.
+local function extend(call, name, hash, browser)
+  local now = time.now()
+  if not browser.since then -- an older release began it, so its age starts now, but not as a recent login
+    browser.since = math.floor(now) - recent
+    update(name, hash, "since", browser.since)
+  end
+  if browser.ends >= now + session_ttl - day then return end
+  update(name, hash, "ends", now + session_ttl)
+  if not browser.api then call.cookies.login = call.cookies.login end
 end
 
 function sessions.user(call)
@@ -90,11 +108,8 @@ function sessions.user(call)
   -- Older releases did not mark a provider's sessions, so the account's credentials count too.
   if not common.settings.passwords or account.identities and not account.password then browser.fixed = true end
   if call.method then scratch().parent = browser end -- a test function's own table has no method
-  local ends = time.now() + session_ttl
-  if not browser.fixed and browser.ends < ends - day and not call.listener then -- extend it once a day; a socket cannot set cookies
-    set_end(account.name, hash, ends)
-    if not browser.api then call.cookies.login = call.cookies.login end
-  end
+  local can_extend = not (browser.fixed or browser.is_key or call.listener) -- a socket cannot set cookies
+  if can_extend then extend(call, account.name, hash, browser) end
   return account.name, account.role
 end
 
@@ -128,8 +143,14 @@ end
 
 -- Replaces the session of the call's cookie, and saves the account.
 function sessions.set_cookie(call, account, token, browser)
-  local _, _, _, former = sessions.of_cookie(call)
-  if former then forget(account, former) end
+  local _, owner, _, former = sessions.of_cookie(call)
+  if former and owner.name == account.name then
+    forget(account, former)
+  elseif former then
+    owner = accounts.existing(owner.name)
+    forget(owner, former)
+    accounts.save(owner)
+  end
   add(account, token, browser)
   call.cookies.login = token .. " " .. account.name
 end
@@ -143,6 +164,7 @@ end
 function sessions.revoke_key(name, hash)
   local account = accounts.existing(name)
   if not (account.keys and account.keys[hash]) then return end
+  audit.change("API key revoked", account.name, { key_name = account.keys[hash].name })
   account.keys[hash] = nil
   accounts.replace(account)
   events.close(topic(hash))
@@ -151,8 +173,9 @@ end
 function sessions.revoke(call)
   local browser, account, _, hash = sessions.of_call(call)
   if not browser then return end
+  audit.act_as(account.name)
   if browser.is_key then return sessions.revoke_key(account.name, hash) end
-  set_end(account.name, hash, 0)
+  update(account.name, hash, "ends", 0)
   events.close(topic(hash))
   -- Chrome keeps even no-store pages in its back/forward cache until a cookie changes, and the login cookie does not change.
   if not browser.api and not call.listener then call.cookies.logout = { value = hash:sub(1, 8), max_age = 60 } end

@@ -33,6 +33,8 @@ return {
   log_in_again = "For your security, please log in again. Nothing has been changed yet.",
   short_password = "The password must be at least 8 characters long.",
   long_password = "The password is too long.",
+  common_password = "This password is too common. Please choose one that is harder to guess.",
+  name_as_password = "The password must not be your name or the name of this website.",
   bad_name = "Enter a name of 1 to 100 characters.",
   name_taken = "An account named {name} already exists.",
   name_removed = "The name {name} is no longer available.",
@@ -110,6 +112,14 @@ return {
   email_text = "Open this link to choose a password:\n\n{link}\n\n" ..
     "The link can be used once and expires in 7 days. If you weren't expecting this email, you can ignore it.",
 
+  -- Signing up with a verified address
+  bad_email = "Enter a valid email address.",
+  too_many_sign_ups = "Too many sign-up emails have been requested.",
+  email_failed = "We can't send emails right now. Please try again later.",
+  sign_up_subject = "Confirm your email address",
+  sign_up_text = "Open this link to choose a password and finish signing up:\n\n{link}\n\n" ..
+    "The link can be used once and expires in 24 hours. If you didn't sign up, you can ignore this email.",
+
   -- The page for admins
   accounts = "Accounts",
   login_required = "Please log in.",
@@ -130,6 +140,11 @@ return {
     "gets any data that this website still stores under it.",
   released = "The name {name} is available again. Its next user gets any data that this website still stores under it.",
   not_removed = "The name {name} is not reserved for a removed account.",
+  reset = "Reset",
+  confirm_reset = "Reset this account? Its password, sessions, API keys, providers and two-factor authentication " ..
+    "stop working at once, and you get a new link for its owner.",
+  was_reset = "The account {name} has been reset. Only a new link can log in to it.",
+  own_reset = "You cannot reset your own account. Use your account page, or ask another admin.",
   reset_factor = "Reset two-factor",
   confirm_reset_factor = "Turn off two-factor authentication for this account? Make sure that its owner has asked for this.",
   factor_was_reset = "Two-factor authentication is off for {name}.",

@@ -37,7 +37,7 @@ end
 
 local function recovery_codes(page)
   local list = {}
-  for code in page:match("<pre.*</pre>"):gmatch("%w+%-%w+%-%w+%-%w+") do table.insert(list, code) end
+  for code in page:match("<pre.*</pre>"):gmatch("%w+%-[%w-]+") do table.insert(list, code) end
   return list
 end
 
@@ -159,7 +159,7 @@ function test_changes_need_a_recent_login()
     assert(send("ada", "POST /login/factor", { action = action }).status == 401)
   end
   assert(send("ada", "POST /login/keys", { action = "create", name = "ci" }).status == 401 and record() == before)
-  for action in ("add role link reset_factor remove release"):gmatch("%S+") do assert(manage("ada", action, "bob").status == 401) end
+  for action in ("add role link reset reset_factor remove release"):gmatch("%S+") do assert(manage("ada", action, "bob").status == 401) end
 
   log_in("ada")
   enter_code("ada", authenticator.code(seed))
@@ -222,7 +222,7 @@ function test_a_key_manages_nothing()
   local key = new_key("ci")
   local function refused(path, form) assert(test.request("POST " .. path, with(key, form)).json.code == "key_not_allowed", path) end
   for name in ("issue add import set_role reset_factor remove release"):gmatch("%S+") do refused("/use/" .. name) end
-  for name in ("enter set_password link"):gmatch("%S+") do refused("/use/" .. name, { takes_call = "yes" }) end
+  for name in ("enter set_password link reset sign_up"):gmatch("%S+") do refused("/use/" .. name, { takes_call = "yes" }) end
   for name in ("accounts keys factor password code forgotten"):gmatch("%S+") do refused("/login/" .. name) end
   assert(select(2, test.connect("/live", with(key)):send{}).code == "key_not_allowed")
   login.api_keys = false

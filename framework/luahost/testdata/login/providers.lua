@@ -144,7 +144,7 @@ end
 function test_refuses_a_removed_user_whose_name_was_reused()
   connect("ada", "1")
   login.remove("ada")
-  assert(#state.keys("login:identity:") == 0)
+  assert(not json.encode(state.all()):find('"ada"'))
   connect("bob", "2")
   state.erase("login:user:bob") -- as an older copy of the module removes an account
   for name, subject in pairs{ ada = "1", bob = "2" } do
@@ -314,7 +314,7 @@ function test_an_outage_does_not_count_against_the_visitor()
 end
 
 local logged
-log = { warning = function(message) logged = message end }
+log = { warning = function(message) logged = message end, query = log.query }
 
 function test_logs_why_an_identity_was_refused()
   local query, cookies = authorize("new", "GET /login/with/open", "1", { email_verified = "true" })
@@ -356,4 +356,24 @@ function test_passwords_can_be_turned_off()
   assert(me("old") == "nobody", "an earlier session should no longer be extended")
   local invitation = { form = { name = "ada", token = link_token("ada") } }
   assert(finish("new", (authorize("new", "POST /login/with/id", "1", nil, invitation))).status == 303 and me("new") == "ada")
+end
+
+function test_a_removed_identity_is_reserved_with_its_name()
+  local function sign_up(email)
+    local query = authorize("bob", "GET /login/with/open", "7", { email = email })
+    return send("bob", "GET /login/with/open/done", { query = query }).status
+  end
+  assert(sign_up("bob@example.com") == 303)
+  login.remove("bob@example.com")
+  assert(sign_up("bob+2@example.com") == 403 and not json.encode(state.all()):find("bob"))
+  login.release("bob@example.com")
+  assert(sign_up("bob+2@example.com") == 303)
+end
+
+function test_a_reset_disconnects_identities()
+  connect("ada", "1")
+  assert(log_in("phone", "1").status == 303)
+  assert(test.request("POST /login/accounts", { form = { action = "reset", name = "ada" } }).status == 200)
+  assert(me("phone") == "nobody" and log_in("phone", "1").status == 403)
+  assert(#log.query{ text = "provider connected" } == 1)
 end

@@ -23,6 +23,12 @@ route("POST /issue", function(request) return login.issue(request.name) end)
 route("POST /link", function(request, call) return (login.link(call, request.name)) end)
 route("POST /record", function(request) return json.encode(state.get("login:user:" .. request.name, false)) end)
 
+route("POST /signup", function(request, call) return respond(login.sign_up(call, request.name)) end)
+function login.on_sign_up(request, call)
+  assert(login.add(request.name, request.password, "newcomer"))
+  login.enter(call, request.name)
+end
+
 route("POST /check", function(request, call)
   local name, _, status, reason = login.check(call, request.name, request.password, request.otp)
   if not name then return reason or "refused", status end
