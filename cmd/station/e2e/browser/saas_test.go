@@ -83,6 +83,7 @@ func TestSaaSVerifiesEmails(t *testing.T) {
 	eve.waitForText("That team name is taken.")
 
 	ada.press("Members")
+	ada.waitForText("Search by name or role")
 	ada.fill("Role (optional)", "admin")
 	ada.fill("Email address", "bob@acme.com\r")
 	ada.waitForText("This link is being emailed to bob@acme.com")
@@ -92,6 +93,7 @@ func TestSaaSVerifiesEmails(t *testing.T) {
 
 	eve.open("https://teams.example.com")
 	eve.press("Log in")
+	eve.waitForText("Your team's name is the first part")
 	eve.fill("Team name", "acne\r")
 	eve.waitForText("There is no team with that name.")
 	eve.checkAccessibility()
