@@ -19,6 +19,7 @@ local ARTICLE = {
   body = { max = 40000 },
   tagList = { type = "list", max = 20, each = { max = 60, pattern = "[^:%c]+" }, default = {} },
 }
+local DELETED_USER = { username = "[deleted]", bio = json.null, image = json.null }
 local TEXTS = { -- RealWorld's clients put the field's name in front of each message
   blank = "can't be blank", string = "must be a string", too_short = "is too short", too_long = "is too long",
   pattern = "is invalid", email = "is invalid", characters = "is invalid",
@@ -57,17 +58,22 @@ end
 
 -- Users
 
+-- Returns the ID if its user exists. An undo or a restore can delete a user, but keeps the account and its tokens.
+local function existing(id)
+  if id and state.get("user:" .. id) then return id end
+end
+
 object.before = function(_, call)
   if not call.route:find("^%u+ /api/") then reject(404, "path", "not found") end -- the login module's pages
   call.token = (call.headers.authorization or ""):match("^Token (.+)$")
   if call.token then
-    call.me = login.user(call) or reject(401, "token", "is invalid")
+    call.me = existing(login.user(call)) or reject(401, "token", "is invalid")
   elseif not OPEN_ROUTES[call.route] then
     reject(401, "token", "is missing")
   end
 end
 
-local function user_id(field, value) return state.get(field .. ":" .. tostring(value):lower()) end
+local function user_id(field, value) return existing(state.get(field .. ":" .. tostring(value):lower())) end
 
 local function account(id, token) return { user = merge(state.get("user:" .. id), { token = token }) } end
 
@@ -84,7 +90,8 @@ local function save_user(id, input)
 end
 
 route("POST /api/users", function(request)
-  local input, id = valid(request.user, USER), pad(state.incr("last:user"))
+  local input = valid(request.user, USER)
+  local id = crypto.uuid() -- an undo would reset a counter to a number that already names an account
   save_user(id, input)
   if not login.add(id, input.password) then reject(422, "password", "is invalid") end
   return account(id, login.issue(id)), 201
@@ -109,7 +116,7 @@ end)
 -- Profiles
 
 local function profile(id, me)
-  local user = state.get("user:" .. id)
+  local user = state.get("user:" .. id, DELETED_USER)
   local following = me ~= nil and state.get("follow:" .. me .. ":" .. id, false)
   return { username = user.username, bio = user.bio, image = user.image, following = following }
 end
@@ -265,7 +272,7 @@ local guest = client{}
 
 -- Adds a user without a password, because hashing one is slow, and returns a client for that user.
 local function add_user(name)
-  local id = pad(state.incr("last:user"))
+  local id = crypto.uuid()
   save_user(id, { username = name, email = name .. "@example.com" })
   login.add(id)
   return client{ Authorization = "Token " .. login.issue(id) }
@@ -275,7 +282,7 @@ function test_changes_the_email_and_password()
   local user = { username = "ada", email = "ada@example.com", password = "correct horse" }
   local ada = client{ Authorization = "Token " .. guest("POST /api/users", { user = user }).json.user.token }
   assert(guest("POST /api/users", { user = user }).json.errors.username[1] == "has already been taken")
-  local laptop = client{ Authorization = "Token " .. login.issue(pad(1)) }
+  local laptop = client{ Authorization = "Token " .. login.issue(user_id("username", "ada")) }
   local changes = { email = "ada@example.org", password = "battery staple" }
   assert(ada("PUT /api/user", { user = changes }).json.user.password == nil)
   assert(ada("GET /api/user").status == 200 and laptop("GET /api/user").status == 401)
