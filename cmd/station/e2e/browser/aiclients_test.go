@@ -22,12 +22,13 @@ import (
 	"github.com/dbbasic/station/framework/model/events"
 )
 
-// sessionRoutes lets a test log in as ada, and log out.
+// sessionRoutes lets a test log in as a new user, and log out.
 const sessionRoutes = `
 route("POST /session", function(request, call)
-  login.add("ada")
-  if request.cookie then login.enter(call, "ada") end
-  return login.issue("ada")
+  local name = crypto.uuid()
+  login.add(name)
+  if request.cookie then login.enter(call, name) end
+  return login.issue(name)
 end)
 route("DELETE /session", function(_, call) login.revoke(call) end)`
 
@@ -133,7 +134,7 @@ func TestAIClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if out := run(string(scenarios)); strings.Count(out, "passed:") != 16 {
+	if out := run(string(scenarios)); strings.Count(out, "passed:") != 17 {
 		t.Errorf("not every scenario has run:\n%s", out)
 	}
 	s.Shutdown()

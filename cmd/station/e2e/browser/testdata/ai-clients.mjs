@@ -12,8 +12,8 @@ dns.lookup = (_, ...rest) => lookup("127.0.0.1", ...rest) // not every system re
 
 // Each client returns the answer's text, or throws.
 const clients = {
-  async openai({ token = API_KEY, content, fetch, signal }) {
-    const client = new OpenAI({ baseURL: STATION + "/v1", apiKey: token, fetch, maxRetries: 0 })
+  async openai({ token, content, fetch, signal }) {
+    const client = new OpenAI({ baseURL: STATION + "/v1", apiKey: token ?? await logIn(), fetch, maxRetries: 0 })
     const stream = await client.chat.completions.create({ model: "any", stream: true, messages: [{ role: "user", content }] }, { signal })
     let text = ""
     for await (const chunk of stream) text += chunk.choices[0].delta.content ?? ""
@@ -66,7 +66,7 @@ const hidingAbort = act => (url, { method, headers, body }) => new Promise((reso
 const fails = ask => assert.rejects(ask(), /could not finish/)
 const scenarios = {
   async slow(ask, provider) {
-    assert.equal(await ask({ fetch: after(/Hello.*ping/s, () => provider("finish")) }), "Hello world")
+    assert.equal(await ask({ token: API_KEY, fetch: after(/Hello.*ping/s, () => provider("finish")) }), "Hello world")
   },
   async canceled(ask, provider) {
     const stop = new AbortController()
@@ -112,3 +112,22 @@ const logOut = () => send(STATION + "/session", { method: "DELETE", headers })
 const response = await after(/Hello/, logOut)(STATION + "/v1/chat/completions", { method: "POST", headers, body })
 await assert.rejects(response.text(), /terminated/)
 console.log("passed: fetch")
+
+// A user's batch of questions leaves room for other users, although it exceeds the object's 20 long requests.
+const batchToken = await logIn()
+const batch = await Promise.all(Array.from({ length: 30 }, (_, i) => fetch(STATION + "/v1/chat/completions", {
+  method: "POST",
+  headers: { ...headers, Authorization: `Bearer ${batchToken}` },
+  body: JSON.stringify({ stream: true, messages: [{ content: `slow-${i}` }] }),
+})))
+assert.deepEqual(batch.map(({ status }) => status).sort(), [...Array(3).fill(200), ...Array(27).fill(429)])
+await assert.rejects(clients.useChat({ token: batchToken, content: "over-limit" }), /wait for your other answers/)
+assert.equal(await clients.openai({ content: "other-user" }), "Hello world")
+
+// A finished answer no longer counts.
+const accepted = batch.findIndex(({ ok }) => ok)
+await send(`${PROVIDER}/finish/slow-${accepted}`)
+await batch[accepted].text()
+assert.equal(await clients.openai({ token: batchToken, content: "next-question" }), "Hello world")
+await Promise.all(batch.filter(({ bodyUsed }) => !bodyUsed).map(({ body }) => body.cancel()))
+console.log("passed: batch")
