@@ -1,9 +1,10 @@
 -- Stores the editor's pictures and files. framework/luahost/BUNDLED.md explains the decisions.
 --
---   pictures/ID.jpg        a picture; ID is the start of its hash
+--   pictures/ID.jpg        a picture; ID is the start of its keyed hash
 --   pictures/ID.small.jpg  its thumbnail
---   attachments/ID         a file; ID is the start of its hash, a slash and its download name
+--   attachments/ID         a file; ID is the start of its keyed hash, a slash and its download name
 --   FOLDER/unused/ID       written when the picture or file was last uploaded, or removed from an entry
+--   admin/upload-key       the random key of those hashes
 --
 -- An upload's URL is its file name after a slash.
 
@@ -18,6 +19,7 @@ local files, image = files, image -- a script may use these names for globals of
 
 local KEEP = 30 * 24 * 60 * 60 -- seconds for which an undo can bring an upload back
 local MAX_NAME = 140 -- bytes in a download name, so that its mark fits in a file name
+local KEY_FILE = "admin/upload-key"
 local HASH = ("%x"):rep(32)
 local THUMBNAIL = { width = 216, height = 156, fit = "cover" }
 
@@ -90,11 +92,17 @@ function uploads.check_options(o)
     'picture: fit must be "contain", or "cover" with both width and height')
 end
 
+-- Returns the hash for a file's URL. The key prevents a visitor from computing the URL from a guess at the content.
+local function keyed_hash(file)
+  if not files.exists(KEY_FILE) then files.put(KEY_FILE, crypto.random_hex(), "text/plain") end
+  return crypto.hmac_sha256(files.get(KEY_FILE), file.hash):sub(1, 32)
+end
+
 -- Stores an upload as a released picture, and returns its URL, or nil and the name of a text.
 function KINDS.image.store(upload, options)
   local file, code = try_resize(upload, "pictures/new/upload.jpg", options)
   if not file then return nil, code == "image_too_large" and "large_picture" or "bad_picture" end
-  local stem = "pictures/" .. file.hash:sub(1, 32)
+  local stem = "pictures/" .. keyed_hash(file)
   files.put(stem .. ".jpg", files.get(file.name), file.type)
   files.delete(file.name)
   image.resize(stem .. ".jpg", stem .. ".small.jpg", THUMBNAIL)
@@ -115,7 +123,7 @@ end
 function KINDS.file.store(upload)
   local file = files.put("attachments/new", upload)
   files.delete(file.name)
-  local url = "/attachments/" .. file.hash:sub(1, 32) .. "/" .. download_name(upload.name)
+  local url = "/attachments/" .. keyed_hash(file) .. "/" .. download_name(upload.name)
   files.put(url:sub(2), upload, "application/octet-stream") -- browsers neither display this type nor run it in a <script>
   uploads.release(KINDS.file, url)
   return url

@@ -155,9 +155,32 @@ function test_life_of_a_file()
   test.advance(2 * DAY)
   has(save(1), 303)
   has(visit(first), 200)
-  same(#files.list(), 1)
+  same(#files.list{ prefix = "attachments/" }, 1)
   for _, url in ipairs{ second, "javascript:1", first .. "\\" } do has(save(1, { ["file.url"] = url }), 422, "file no longer exists") end
   has(save(1, { ["picture.url"] = first }), 422, "picture no longer exists")
+end
+
+function test_urls_cannot_be_computed_from_the_content()
+  local _, save = start{ title = "A" }
+  for field, uploads in pairs{ file = file "a.pdf", picture = client.picture(30) } do
+    has(save(1, {}, uploads), 303)
+    local url = post()[field]
+    has(visit((url:gsub(("%x"):rep(32), files.stat(url:sub(2)).hash:sub(1, 32)))), 404)
+
+    files.delete("admin/upload-key") -- as on another site
+    has(visit(url), 200)
+    has(save(1, {}, uploads), 303)
+    assert(post()[field] ~= url, field)
+  end
+end
+
+function test_urls_with_a_plain_hash_keep_working()
+  local url = "/attachments/" .. crypto.sha256("Prices"):sub(1, 32) .. "/a.pdf"
+  files.put(url:sub(2), "Prices")
+  local _, save = start{ title = "A", file = url }
+  has(save(1, { title = "B" }), 303)
+  has(visit(post().file), 200, "Prices")
+  same(post().file, url)
 end
 
 function test_long_articles()
