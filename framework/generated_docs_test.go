@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"cmp"
 	"maps"
 	"os"
 	"path/filepath"
@@ -51,8 +52,8 @@ var (
 	kindRow        = regexp.MustCompile(`(?m)^\t(\w+):\s+\{\s*"(\w+)", http\.`)
 	stringConstant = regexp.MustCompile(`(?m)^const (\w+) = "(\w+)"$`)
 	// errorValue matches a call to errs.New or an errs.Error literal. It captures the error kind and the error code,
-	// which can be a string literal or a constant.
-	errorValue     = regexp.MustCompile(`(?:errs\.New\(\s*|Kind:\s+)errs\.(\w+),\s+(?:Code:\s+)?(?:"(\w+)"|(?:\w+\.)?(\w+))[,}]`)
+	// which can be a string literal, or a constant with an optional package name.
+	errorValue     = regexp.MustCompile(`(?:errs\.New\(\s*|Kind:\s+)errs\.(\w+),\s+(?:Code:\s+)?(?:"(\w+)"|(?:(\w+)\.)?(\w+))[,}]`)
 	pluginDown     = regexp.MustCompile(`pluginrpc\.Down\("(\w+)"\)`)
 	codeWithStatus = regexp.MustCompile("`([a-z_]+)` \\((\\d{3})\\)")
 )
@@ -69,18 +70,23 @@ func findErrorCodes(t *testing.T) map[string][]string {
 		kindStatus[m[1]] = statusOfKind(t, m[2])
 		add(m[2], kindStatus[m[1]])
 	}
-	source := productSource(t)
-	constants := map[string]string{}
-	for _, m := range stringConstant.FindAllStringSubmatch(source, -1) {
-		constants[m[1]] = m[2]
-	}
-	for _, m := range errorValue.FindAllStringSubmatch(source, -1) {
-		if code := m[2] + constants[m[3]]; code != "" {
-			add(code, kindStatus[m[1]])
+	sources := productSources(t)
+	constants := map[string]string{} // by qualified name
+	for pkg, source := range sources {
+		for _, m := range stringConstant.FindAllStringSubmatch(source, -1) {
+			constants[pkg+"."+m[1]] = m[2]
 		}
 	}
-	for _, m := range pluginDown.FindAllStringSubmatch(source, -1) {
-		add(m[1]+"_down", kindStatus["Unavailable"])
+	for pkg, source := range sources {
+		for _, m := range errorValue.FindAllStringSubmatch(source, -1) {
+			constant := cmp.Or(m[3], pkg) + "." + m[4]
+			if code := cmp.Or(m[2], constants[constant]); code != "" {
+				add(code, kindStatus[m[1]])
+			}
+		}
+		for _, m := range pluginDown.FindAllStringSubmatch(source, -1) {
+			add(m[1]+"_down", kindStatus["Unavailable"])
+		}
 	}
 	for code, actual := range statusOverrides {
 		if statuses[code] != nil {
@@ -102,19 +108,19 @@ func statusOfKind(t *testing.T, code string) string {
 	return ""
 }
 
-// productSource concatenates the Go files of the framework, the plugins and the SDK, excluding tests and conformance suites.
-func productSource(t *testing.T) string {
+// productSources returns the source of the framework, the plugins and the SDK by package name, excluding tests and conformance suites.
+func productSources(t *testing.T) map[string]string {
 	t.Helper()
-	var b strings.Builder
+	sources := map[string]string{}
 	for _, folder := range []string{"../framework", "../plugins", "../sdk"} {
 		for _, file := range goFiles(t, folder) {
 			inSuite := folder == "../sdk" && strings.Contains(filepath.ToSlash(file), "test/")
 			if !inSuite && !strings.HasSuffix(file, "_test.go") {
-				b.WriteString(readText(t, file))
+				sources[filepath.Base(filepath.Dir(file))] += readText(t, file)
 			}
 		}
 	}
-	return b.String()
+	return sources
 }
 
 func readText(t *testing.T, path string) string {
