@@ -6,6 +6,8 @@ object.cors = "*"
 local login = require "station.login"
 local validate = require "station.validate"
 
+login.allow_weak_passwords = true -- RealWorld's official tests use "password123"; remove this line for real users
+
 local USER = {
   username = { max = 60, pattern = "[%w_.-]+" },
   email = { type = "email", max = 200 },
