@@ -71,7 +71,7 @@ func TestValues(t *testing.T) {
 		{"raw JSON", echo[json.RawMessage](), `[1]`, 200, `[1]`},
 		{"no input", echo[record](), ``, 200, `{"tags":[]}`},
 		{"empty table", echo[record](), `{"parent":{"tags":{}}}`, 200, `{"parent":{"tags":[]},"tags":[]}`},
-		{"named embedding", echo[wrapper](), `{"inner":{"tags":{}},"items":{}}`, 200, `{"Items":[],"inner":{"tags":[]}}`},
+		{"named embedding", echo[wrapper](), `{"inner":{"tags":{}},"Items":{}}`, 200, `{"Items":[],"inner":{"tags":[]}}`},
 		{"large ID", echo[record](), `{"id":"9007199254740993"}`, 200, `{"id":9007199254740993,"tags":[]}`},
 		{"string option", echo[record](), `{"serial":"9007199254740993"}`, 200, `{"serial":"9007199254740993","tags":[]}`},
 		{"large float", echo[float64](), `1e20`, 200, `100000000000000000000.0`},
@@ -97,6 +97,76 @@ func TestValues(t *testing.T) {
 	} {
 		if status, got := send(c.f, c.input); status != c.status || got != c.want {
 			t.Errorf("%s: got %d %s, want %d %s", c.name, status, got, c.status, c.want)
+		}
+	}
+}
+
+type payment struct {
+	User     string `json:"user,omitzero"`
+	Approved bool   `json:"approved,omitzero"`
+}
+
+// labeled chooses its own JSON only as a result.
+type labeled payment
+
+func (l labeled) MarshalText() ([]byte, error) { return []byte(l.User), nil }
+
+// defaulted decodes itself, as types with default values do.
+type defaulted struct {
+	payment
+	Limit int
+}
+
+func (d *defaulted) UnmarshalJSON(text []byte) error {
+	type plain defaulted
+	d.Limit = 10
+	return json.Unmarshal(text, (*plain)(d))
+}
+
+// TestNamesMatchExactly checks that a visitor cannot override a field that a script has checked by adding another spelling.
+func TestNamesMatchExactly(t *testing.T) {
+	type buyer struct {
+		ID      int            `json:"buyer"`
+		Payment map[string]any `json:"payment"` // hidden by that of order
+	}
+	type seller struct {
+		ID int `json:"seller"`
+	}
+	type order struct {
+		buyer
+		seller
+		Payment payment `json:"payment"`
+	}
+	type twins struct {
+		Lower []int `json:"a"`
+		Upper int64 `json:"A"`
+	}
+	for _, c := range []struct {
+		name        string
+		f           extension.Function
+		input, want string
+	}{
+		{"exact", echo[payment](), `{"user":"eve"}`, `{"user":"eve"}`},
+		{"capital", echo[payment](), `{"Approved":true}`, `unknown field "Approved"; did you mean "approved"?`},
+		{"long s", echo[payment](), `{"user":"eve","u\u017fer":"ada"}`, `unknown field "uſer"; did you mean "user"?`},
+		{"untagged", echo[wrapper](), `{"items":[1]}`, `unknown field "items"; did you mean "Items"?`},
+		{"nested", echo[map[string][]*[1]payment](), `{"a":[[{"User":"ada"}]]}`, `unknown field "User"; did you mean "user"?`},
+		{"embedded", echo[struct{ *Tagged }](), `{"Tags":[]}`, `unknown field "Tags"; did you mean "tags"?`},
+		{"same Go name", echo[order](), `{"Seller":1}`, `unknown field "Seller"; did you mean "seller"?`},
+		{"same JSON name", echo[order](), `{"payment":{"User":"ada"}}`, `unknown field "User"; did you mean "user"?`},
+		{"exact embedded", echo[order](), `{"buyer":1,"seller":2}`, `{"buyer":1,"payment":{},"seller":2}`},
+		{"two spellings", echo[twins](), `{"a":{},"A":"9007199254740993"}`, `{"A":9007199254740993,"a":[]}`},
+		{"marshaler", echo[labeled](), `{"User":"ada"}`, `unknown field "User"; did you mean "user"?`},
+		{"unmarshaler", echo[defaulted](), `{"User":"ada"}`, `unknown field "User"; did you mean "user"?`},
+		{"unmarshaler's own name", echo[defaulted](), `{"limit":1}`, `{"Limit":1}`},
+		{"string keys", echo[map[string]int](), `{"a":1,"A":2}`, `{"A":2,"a":1}`},
+		{"integer keys", echo[map[int]int](), `{"0":1,"-10":2}`, `{"-10":2,"0":1}`},
+		{"leading zero", echo[map[int]int](), `{"01":1}`, `the key "01" must be an integer without leading zeros or a plus sign`},
+		{"duplicate", echo[[]order](), `[{"payment":{"User":"ada"},"payment":{}}]`, `[{"buyer":0,"payment":{},"seller":0}]`},
+	} {
+		_, got := send(c.f, c.input)
+		if strings.TrimPrefix(got, "bad input for f: ") != c.want {
+			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
 		}
 	}
 }
