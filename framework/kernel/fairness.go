@@ -1,19 +1,26 @@
 package kernel
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
+
+	"github.com/dbbasic/station/framework/internal/fairqueue"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // Visitors' addresses share a mailbox by round-robin scheduling with longest queue drop (Nagle, 1987; Suter and others, 1998).
 // Tasks without a visitor are never moved back or evicted.
 
-// place returns the queue index for a task that arrives. To avoid priority inversion, a call that other visitors may be waiting for goes
-// ahead of its own visitor's other calls. The caller holds o.mu.
+// place returns the queue index for a task that arrives. To avoid priority inversion, an urgent call goes ahead of its
+// own visitor's other calls, and the holder of the write lock goes ahead of all calls. The caller holds o.mu.
 func (o *object) place(t *task) int {
-	if t.visitor.IsValid() && t.holdsUpOthers() {
+	if t.holdsLock {
+		return o.behind(rankInternal)
+	}
+	if t.visitor.IsValid() && t.urgent() {
 		for i, other := range o.queue {
-			if other.visitor == t.visitor && other.rank == t.rank && !other.holdsUpOthers() {
+			if other.visitor == t.visitor && other.rank == t.rank && !other.urgent() {
 				return i
 			}
 		}
@@ -21,17 +28,46 @@ func (o *object) place(t *task) int {
 	return o.behind(t.rank)
 }
 
-// holdsUpOthers reports whether a queued task occupies a calling object's mailbox, or its object's turn for live queries.
-func (t *task) holdsUpOthers() bool { return t.call != nil && (len(t.call.Chain) > 0 || t.call.Rerun) }
+// urgent reports whether a queued task occupies a calling object's mailbox, or its object's turn for live queries.
+func (t *task) urgent() bool {
+	if t.resumes != nil {
+		return t.resumes.urgent()
+	}
+	return t.call != nil && (len(t.call.Chain) > 0 || t.call.Rerun)
+}
+
+// Urgent implements model.Object.
+func (tx *transaction) Urgent() bool {
+	nested := len(tx.task.call.Chain) > 0
+	mayNotDetach := tx.detached == nil && tx.o.vm.Size() > model.SmallVM // see tryDetach
+	return nested || mayNotDetach || tx.wantsLock() || tx.staysInMailbox()
+}
+
+// lane is the key of a visitor's share. Urgent calls have a share of their own, so they do not wait behind the
+// visitor's other calls. That share is limited too, because a visitor can make many calls urgent.
+type lane struct {
+	visitor netip.Addr
+	urgent  bool
+}
+
+// stationShares divides a station's limit so that a tenant with its mounted instances gets half.
+func (o *object) stationShares(from lane, perVisitor, limit int) (shares []fairqueue.Share) {
+	if from.visitor.IsValid() {
+		shares = append(shares, fairqueue.Share{Key: from, Limit: perVisitor})
+	}
+	owner, _ := o.id.Tenant()
+	return append(shares, fairqueue.Share{Key: cmp.Or(owner, o.id), Limit: limit / 2}, fairqueue.Share{Limit: limit})
+}
 
 // alternate returns the index of the task to run, given that of the first runnable one. Visitors' resumed calls alternate with the new
-// calls of those who have none, or they could starve them. The caller holds o.mu.
+// calls of those who have none, and with urgent calls, or they could starve them. The caller holds o.mu.
 func (o *object) alternate(first int) int {
 	resumes := o.queue[first].rank == rankResumed && o.queue[first].visitor.IsValid()
 	if resumes && o.justResumed {
 		hasEarlier := map[netip.Addr]bool{}
 		for i, t := range o.queue {
-			if t.rank == rankNew && !hasEarlier[t.visitor] && !o.blocks(t) {
+			mayPass := !hasEarlier[t.visitor] || t.urgent()
+			if t.rank == rankNew && mayPass && !o.blocks(t) {
 				o.justResumed = false
 				return i
 			}

@@ -1,14 +1,11 @@
 package kernel
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"net/netip"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/fairqueue"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
@@ -24,10 +21,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 	began, sent, seen := time.Now(), false, tx.seen()
 	tx.locked = tx.locked || tx.cannotRetry // after a nested change, hold the lock for every request so that reads can continue
 	job, locks := tx.task.call.Job, tx.wantsLock()
-	visitor := tx.task.visitor
-	if locks || len(tx.task.call.Chain) > 0 || tx.detached == nil && tx.o.vm.Size() > model.SmallVM {
-		visitor = netip.Addr{} // the call may keep the write lock or a mailbox, so others would wait for its visitor's share too
-	}
+	from := lane{tx.task.visitor, tx.Urgent()}
 	late := tx.wait(func() {
 		if job != nil && !locks { // the next job could not start anyway
 			job.Waits()
@@ -36,7 +30,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 		if err = seen.acknowledged(ctx); err != nil {
 			return
 		}
-		response, sent = tx.o.send(ctx, *r, visitor)
+		response, sent = tx.o.send(ctx, *r, from)
 		err = tx.o.d.dryRun.errPendingRequest()
 	})
 	if sent && r.SideEffects {
@@ -62,33 +56,31 @@ func (tx *transaction) ExcludeWait(began time.Time) {
 }
 
 // send waits for a slot of the object and of the station, then sends r. sent is false if the wait timed out.
-func (o *object) send(ctx context.Context, r outgoing.Request, visitor netip.Addr) (_ outgoing.Response, sent bool) {
+func (o *object) send(ctx context.Context, r outgoing.Request, from lane) (_ outgoing.Response, sent bool) {
 	if r.Timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, r.TimeLimit())
 		defer cancel()
 		ctx = limited
 	}
+	r.Visitor = from.visitor
+	r.Urgent = from.urgent
 	var shares []fairqueue.Share
-	if visitor.IsValid() {
-		shares = append(shares, fairqueue.Share{Key: [2]any{o, visitor}, Limit: maxFetches / 2})
+	if from.visitor.IsValid() {
+		shares = append(shares, fairqueue.Share{Key: [2]any{o, from}, Limit: maxFetches / 2})
 	}
 	shares = append(shares, fairqueue.Share{Key: o, Limit: maxFetches})
-	release, ok := o.d.fetches.Acquire(ctx, append(shares, o.stationShares(visitor, maxStationFetches)...)...)
+	release, ok := o.d.fetches.Acquire(ctx, append(shares, o.fetchShares(from, maxStationFetches)...)...)
 	if !ok {
 		return outgoing.Response{URL: r.URL.String(), Error: outgoing.ErrBusy.Error()}, false
 	}
 	defer release()
 	r.Large = func(ctx context.Context) (func(), bool) {
-		return o.d.fetches.Acquire(ctx, o.stationShares(visitor, maxLargeFetches)...)
+		return o.d.fetches.Acquire(ctx, o.fetchShares(from, maxLargeFetches)...)
 	}
 	return o.d.Outgoing.Do(ctx, &r), true
 }
 
-// stationShares divides a station's limit so that a tenant with its mounted instances gets half, and a visitor half of that.
-func (o *object) stationShares(visitor netip.Addr, limit int) (shares []fairqueue.Share) {
-	if visitor.IsValid() {
-		shares = append(shares, fairqueue.Share{Key: visitor, Limit: limit / 4})
-	}
-	owner, _ := o.id.Tenant()
-	return append(shares, fairqueue.Share{Key: cmp.Or(owner, o.id), Limit: limit / 2}, fairqueue.Share{Limit: limit})
+// fetchShares divides a station's limit so that a tenant gets half, and a visitor half of that.
+func (o *object) fetchShares(from lane, limit int) []fairqueue.Share {
+	return o.stationShares(from, limit/4, limit)
 }

@@ -59,7 +59,7 @@ func (o *object) doAway(t *task) (err error) {
 		return model.MovingError(o.id)
 	}
 	away := &object{d: o.d, id: o.id, source: o.currentSource()}
-	away.live, err = away.read(t.ctx)
+	away.live, err = away.read(t.ctx, lane{})
 	if err == nil {
 		_, err = t.work(t.ctx, away)
 	}

@@ -11,15 +11,16 @@ import (
 
 // slots limits the number of scripts that run concurrently. A long-running script yields its slot periodically. Only
 // one such script at a time queues for a slot, so a short call waits for just one time slice, no matter how many
-// long-running scripts there are.
+// long-running scripts there are. Urgent scripts have a second such place, so they alternate with all the others.
 type slots struct {
-	free *semaphore.Weighted
-	long *semaphore.Weighted // held by the long-running script that is queued on the free semaphore
-	held atomic.Int64
+	free   *semaphore.Weighted
+	long   *semaphore.Weighted // held by the long-running script that is queued on the free semaphore
+	urgent *semaphore.Weighted // the same for urgent scripts
+	held   atomic.Int64
 }
 
 func newSlots(n int) *slots {
-	return &slots{free: semaphore.NewWeighted(int64(n)), long: semaphore.NewWeighted(1)}
+	return &slots{free: semaphore.NewWeighted(int64(n)), long: semaphore.NewWeighted(1), urgent: semaphore.NewWeighted(1)}
 }
 
 func (s *slots) acquire(ctx context.Context) error {
@@ -45,18 +46,22 @@ func (s *slots) release() {
 }
 
 // yield releases a long-running script's slot and waits to acquire a slot again.
-func (s *slots) yield() {
+func (s *slots) yield(urgent bool) {
+	place := s.long
+	if urgent {
+		place = s.urgent
+	}
 	s.release()
 	ctx := context.Background() // never canceled, so acquiring cannot fail
-	_ = s.long.Acquire(ctx, 1)
+	_ = place.Acquire(ctx, 1)
 	_ = s.acquire(ctx)
-	s.long.Release(1)
+	place.Release(1)
 }
 
 // yieldSlot lets other scripts run while a slow script is running or loading.
 func (d *Dispatcher) yieldSlot() {
 	d.notifySlow()
-	d.slots.yield()
+	d.slots.yield(false)
 }
 
 func (d *Dispatcher) notifySlow() {

@@ -24,6 +24,8 @@ type task struct {
 	memoryOnly bool                                                   // the work function can run without loading a cold object
 	rank       rank
 	visitor    netip.Addr // the transport.ClientKey of the visitor who caused the task, if any
+	resumes    *task      // the detached call that this task reattaches, or nil
+	holdsLock  bool       // that call holds the write lock
 
 	passesLock bool // runs while the write lock is held, even if data is set
 	exclusive  bool // waits for the write lock, even if data is not set

@@ -62,6 +62,8 @@ func (f *fakeFiles) Opener(name, upload string) model.Opener {
 
 func (*fakeFiles) ExcludeWait(time.Time) {}
 
+func (*fakeFiles) Urgent() bool { return false }
+
 func (*fakeFiles) IsScriptFile(string) bool { return false }
 
 func (f *fakeFiles) PutFile(ctx context.Context, name, media, data string) (storage.File, error) {

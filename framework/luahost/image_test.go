@@ -6,11 +6,12 @@ import (
 	"image"
 	"image/png"
 	"io"
-	"net/netip"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/luahost/imaging"
 	"github.com/dbbasic/station/framework/luahost/internal/stationlib"
 	"github.com/dbbasic/station/framework/model"
@@ -117,13 +118,77 @@ func TestImageAndRetries(t *testing.T) {
 	}
 }
 
+type urgentObject struct{ *fakeObject }
+
+func (urgentObject) Urgent() bool { return true }
+
+// TestUrgentImageGoesFirst checks that a lock holder passes a newer task of its own address in both image queues.
+func TestUrgentImageGoesFirst(t *testing.T) {
+	type task interface {
+		Admit(context.Context, fairqueue.Caller) error
+		Close()
+	}
+	inspect := func() task { return imaging.Inspect(nil) }
+	resize := func() task {
+		task, err := imaging.Resize(nil, imaging.Info{Type: imaging.PNG, Width: 1, Height: 1}, imaging.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return task
+	}
+	// hold takes all slots of a queue. It waits in real time for the slots of earlier calls, which free them just after they return.
+	hold := func(newTask func() task, slots int) (held []task) {
+		for range slots {
+			held = append(held, newTask())
+			if err := held[len(held)-1].Admit(t.Context(), fairqueue.Caller{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return held
+	}
+	for _, c := range []struct {
+		name    string
+		newTask func() task
+		slots   int
+	}{{"resizing", resize, resizingSlots}, {"inspecting", inspect, imaging.MaxWorkers}} {
+		o, vm, held := urgentObject{newImageFake(t)}, loadWith(t, resizeScript, DefaultLimits()), hold(c.newTask, c.slots)
+		synctest.Test(t, func(t *testing.T) {
+			ended, rival, call := make(chan error, 1), c.newTask(), request("GET")
+			go func() {
+				_, err := vm.Call(t.Context(), o, call)
+				ended <- err
+			}()
+			synctest.Wait()
+			go func() {
+				_ = rival.Admit(t.Context(), fairqueue.Caller{Group: string(call.Call.Object), Client: call.Call.IP})
+			}()
+			synctest.Wait()
+			held[0].Close()
+			synctest.Wait()
+			if len(ended) == 0 {
+				t.Errorf("%s: the lock holder is still waiting", c.name)
+			}
+			rival.Close()
+			for _, task := range held {
+				task.Close()
+			}
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+// resizingSlots is computed at startup, as in package imaging.
+var resizingSlots = max(1, min(imaging.MaxWorkers, runtime.GOMAXPROCS(0)/2))
+
 // TestImageQueueTime checks that a call that waits too long in the queue fails with errs.Busy rather than a timeout.
 func TestImageQueueTime(t *testing.T) {
 	const never = 24 * time.Hour
 	// An earlier test's task frees its slot just after it returns, and the fake clock would not wait for that.
 	resize, err := imaging.Resize(nil, imaging.Info{Type: imaging.PNG, Width: 1, Height: 1}, imaging.Options{})
 	if err == nil {
-		err = resize.Admit(t.Context(), "other", netip.Addr{})
+		err = resize.Admit(t.Context(), fairqueue.Caller{})
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +209,7 @@ func TestImageQueueTime(t *testing.T) {
 		var workers []*imaging.Task[imaging.Info]
 		for range imaging.MaxWorkers {
 			task := imaging.Inspect(nil)
-			if err := task.Admit(t.Context(), "other", netip.Addr{}); err != nil {
+			if err := task.Admit(t.Context(), fairqueue.Caller{}); err != nil {
 				t.Fatal(err)
 			}
 			workers = append(workers, task)

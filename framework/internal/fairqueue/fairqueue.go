@@ -16,17 +16,29 @@ var ErrFull = errors.New("fairqueue: too many waiters")
 // Queue is a semaphore with a LIFO wait queue. It is not FIFO because, under overload, a FIFO queue would reach each waiter only after that
 // waiter's deadline had passed. Priority goes to waiters whose group and client both have few waiters, so a group or client that
 // sends a lot of work at once delays only itself.
+//
+// To avoid priority inversion, urgent callers go first, and their clients take turns. Every second slot still goes to
+// a client by the rule above, so urgent callers cannot starve the rest.
 type Queue struct {
 	maxWaiters int
 
 	mu      sync.Mutex
 	free    int
-	waiting []*waiter // oldest first
+	waiting []*waiter // oldest first, except for those that rotate has moved
+	jumped  bool      // the last waiter was admitted ahead of its turn
+}
+
+// Caller describes the work that waits in a Queue.
+type Caller struct {
+	Group  string
+	Client netip.Addr
+	Urgent bool // other work waits for this caller, for example because it holds a lock
 }
 
 type waiter struct {
 	group  string
 	client netip.Prefix
+	urgent bool
 	done   chan error // receives nil when the waiter gets a slot, or ErrFull
 }
 
@@ -34,15 +46,15 @@ type waiter struct {
 func New(slots, maxWaiters int) *Queue { return &Queue{free: slots, maxWaiters: maxWaiters} }
 
 // Acquire waits for a free slot. If the caller does not get a slot, Acquire returns ErrFull or the context's error.
-func (q *Queue) Acquire(ctx context.Context, group string, client netip.Addr) error {
+func (q *Queue) Acquire(ctx context.Context, c Caller) error {
 	q.mu.Lock()
 	if q.free > 0 {
 		q.free--
 		q.mu.Unlock()
 		return nil
 	}
-	own := &waiter{group: group, done: make(chan error, 1)}
-	own.client, _ = client.Prefix(min(48, client.BitLen())) // one client may own a whole IPv6 prefix
+	own := &waiter{group: c.Group, urgent: c.Urgent, done: make(chan error, 1)}
+	own.client, _ = c.Client.Prefix(min(48, c.Client.BitLen())) // one client may own a whole IPv6 prefix
 	q.waiting = append(q.waiting, own)
 	if len(q.waiting) > q.maxWaiters {
 		q.remove(q.last()).done <- ErrFull
@@ -73,7 +85,43 @@ func (q *Queue) Release() {
 		q.free++
 		return
 	}
-	q.remove(q.next()).done <- nil
+	admitted := q.remove(q.next())
+	if admitted.urgent {
+		q.rotate(admitted.client)
+	}
+	admitted.done <- nil
+}
+
+// next returns the index of the waiter to admit, and records whether that waiter jumps the queue.
+func (q *Queue) next() int {
+	first := slices.IndexFunc(q.waiting, func(w *waiter) bool { return w.urgent })
+	q.jumped = first >= 0 && !q.jumped
+	if q.jumped {
+		return first
+	}
+	next := q.leastDemanding()
+	own := slices.IndexFunc(q.waiting, func(w *waiter) bool { return w.isUrgentFor(q.waiting[next].client) })
+	if own >= 0 {
+		return own // it takes its client's turn
+	}
+	return next
+}
+
+func (w *waiter) isUrgentFor(client netip.Prefix) bool {
+	return w.urgent && w.client == client
+}
+
+// rotate moves a client's urgent waiters to the end of the queue, so that clients take turns.
+func (q *Queue) rotate(client netip.Prefix) {
+	var own, others []*waiter
+	for _, w := range q.waiting {
+		if w.isUrgentFor(client) {
+			own = append(own, w)
+		} else {
+			others = append(others, w)
+		}
+	}
+	q.waiting = append(others, own...)
 }
 
 // remove removes waiter i from the queue and returns it.
@@ -83,8 +131,8 @@ func (q *Queue) remove(i int) *waiter {
 	return w
 }
 
-// next returns the index of the waiter to admit next: the newest of those with the lowest demand (see byDemand).
-func (q *Queue) next() (next int) {
+// leastDemanding returns the index of the newest waiter of those with the lowest demand (see byDemand).
+func (q *Queue) leastDemanding() (next int) {
 	compare := q.byDemand()
 	for i, w := range q.waiting {
 		if compare(w, q.waiting[next]) <= 0 {

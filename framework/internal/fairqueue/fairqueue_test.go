@@ -12,7 +12,7 @@ import (
 const maxWaiters = 10
 
 // queue enqueues the clients one at a time. Each client has the form name=address or name=address/group. The order channel
-// receives a client's name when that client's call to Acquire returns.
+// receives a client's name when that client's call to Acquire returns. The name of an urgent client ends with "!".
 func queue(t *testing.T, q *Queue, ctx context.Context, clients ...string) (order chan string) {
 	t.Helper()
 	order = make(chan string, len(clients))
@@ -21,7 +21,7 @@ func queue(t *testing.T, q *Queue, ctx context.Context, clients ...string) (orde
 		address, group, _ := strings.Cut(address, "/")
 		ip, _ := netip.ParseAddr(address) // the zero Addr if the client has no address
 		go func() {
-			err := q.Acquire(ctx, group, ip)
+			err := q.Acquire(ctx, Caller{Group: group, Client: ip, Urgent: strings.HasSuffix(name, "!")})
 			if errors.Is(err, ErrFull) {
 				name += " refused"
 			} else if err != nil {
@@ -82,6 +82,35 @@ func TestQueueIsFairBetweenClients(t *testing.T) {
 			t.Errorf("got order %q", got)
 		}
 	})
+}
+
+// TestUrgentCallers checks that urgent callers go first, but cannot starve other clients.
+func TestUrgentCallers(t *testing.T) {
+	for name, c := range map[string]struct{ queued, want string }{
+		"ahead of its own client":   {"a1=::1 a2!=::1 a3=::1 a4!=::1 a5=::1", "a2! a4! a5 a3 a1"},
+		"ahead of quieter clients":  {"a1=::1/a a2!=::1/a a3=::1/a b=10.0.0.2/b", "a2! b a3 a1"},
+		"others get every second":   {"b=10.0.0.2/b c=10.0.0.3/c a1!=::1/1 a2!=::1/2 a3!=::1/3 a4!=::1/4", "a1! c a2! b a3! a4!"},
+		"even against many clients": {"a!=10.0.0.1/a b!=10.0.0.2/b c!=10.0.0.3/c d=10.0.0.4/d", "a! d b! c!"},
+		"urgent clients take turns": {
+			"a1!=::1/1 a2!=::1/2 a3!=::1/3 b!=10.0.0.2/b c=10.0.0.3/c d=10.0.0.4/d", "a1! d b! c a2! a3!",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := New(1, maxWaiters)
+				<-queue(t, q, t.Context(), "running")
+				order := queue(t, q, t.Context(), strings.Fields(c.queued)...)
+				var got []string
+				for range cap(order) {
+					q.Release()
+					got = append(got, <-order)
+				}
+				if all := strings.Join(got, " "); all != c.want {
+					t.Errorf("got order %q, want %q", all, c.want)
+				}
+			})
+		})
+	}
 }
 
 // TestQueueOverflow checks that a full queue rejects the oldest waiter of the client with the most waiters, and that

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/netip"
 	"runtime"
 	"runtime/metrics"
 	"time"
@@ -52,8 +51,8 @@ type Task[T any] struct {
 
 // Admit waits until the task can run. Waiting tasks are scheduled fairly across objects and clients. Admit returns
 // errs.Busy if the queue is full or if ctx is done before the task is admitted.
-func (t *Task[T]) Admit(ctx context.Context, object string, client netip.Addr) error {
-	if t.queue.Acquire(ctx, object, client) != nil {
+func (t *Task[T]) Admit(ctx context.Context, caller fairqueue.Caller) error {
+	if t.queue.Acquire(ctx, caller) != nil {
 		return busy()
 	}
 	// Use TryAcquire first so that a task that does not have to wait is admitted even if ctx is already done.

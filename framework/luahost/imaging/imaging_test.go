@@ -15,7 +15,6 @@ import (
 	"image/jpeg"
 	"image/png"
 	"io"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -116,7 +115,7 @@ func sourceOf(data []byte) Source {
 
 func run[T any](ctx context.Context, task *Task[T]) (result T, err error) {
 	defer task.Close()
-	if err := task.Admit(ctx, "album", netip.Addr{}); err != nil {
+	if err := task.Admit(ctx, fairqueue.Caller{}); err != nil {
 		return result, err
 	}
 	return task.Run(ctx)
@@ -384,7 +383,7 @@ func TestAdmission(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			task := &Task[int]{queue: queue, memory: memory}
-			return task, task.Admit(ctx, "album", netip.Addr{})
+			return task, task.Admit(ctx, fairqueue.Caller{})
 		}
 		wantBusy := func(memory int64) {
 			t.Helper()

@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"hash"
 	"math"
-	"net/netip"
 	"regexp"
 	"runtime"
 	"strings"
@@ -347,8 +346,8 @@ func (a argon) compute(L *lua.LState, password string) []byte {
 // the hashing slot stays occupied until hashing finishes, and the result is discarded.
 func slowHash[T any](L *lua.LState, steps int, compute func() T) (result T) {
 	engine.Charge(L, steps)
-	err := of(L).admit(L, func(ctx context.Context, object string, client netip.Addr) error {
-		if hashing.Acquire(ctx, object, client) != nil {
+	err := of(L).admit(L, func(ctx context.Context, caller fairqueue.Caller) error {
+		if hashing.Acquire(ctx, caller) != nil {
 			return hashingBusy()
 		}
 		// Hash right away: returning to the script first would leave the slot unused while the call waits for the CPU.
