@@ -2,6 +2,7 @@
 package extensions
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -136,13 +137,42 @@ func (s *Set) Call(r *outgoing.Request, request *http.Request) (*http.Response, 
 	return e.roundTrip(&callConn{UnixConn: conn, ended: release}, request, timeLimit)
 }
 
-// sharesOf divides at least four slots. A script with its instances gets half. Jobs get half of each script's slots, and half of all.
-func sharesOf(r *outgoing.Request, limit int) []fairqueue.Share {
-	script, all := fairqueue.Share{Key: r.Caller.Script(), Limit: limit / 2}, fairqueue.Share{Limit: limit}
-	if !r.InJob {
-		return []fairqueue.Share{script, all}
+// lane is the key of a share that is narrower than a script's. Urgent calls have their own, so that they do not wait
+// behind their address's other calls. So do jobs, which can keep a slot for an hour.
+type lane struct {
+	owner  any // an address, a tenant or a script
+	urgent bool
+	inJob  bool
+}
+
+// sharesOf divides at least four slots. A script with its instances gets half, and an address or a tenant a quarter.
+// Jobs get half of each share.
+func sharesOf(r *outgoing.Request, limit int) (shares []fairqueue.Share) {
+	add := func(key any, slots int) { shares = append(shares, fairqueue.Share{Key: key, Limit: max(1, slots)}) }
+	laneOf := func(owner any) lane { return lane{owner, r.Urgent, r.InJob} }
+	script := r.Caller.Script()
+	tenant, _ := r.Caller.Tenant()
+	tenant = cmp.Or(tenant, r.Caller)
+	available := limit
+	if r.InJob {
+		available = limit / 2
 	}
-	return []fairqueue.Share{{Key: script.Key, Limit: limit / 4}, script, {Limit: limit / 2}, all}
+
+	if r.Visitor.IsValid() {
+		add(laneOf(r.Visitor), available/4)
+	}
+	if tenant.IsInstance() {
+		add(laneOf(tenant), available/4)
+	}
+	if r.InJob {
+		add(laneOf(script), available/2)
+	}
+	add(script, limit/2)
+	if r.InJob {
+		add(nil, available)
+	}
+	add(nil, limit)
+	return shares
 }
 
 // dial connects to the extension. It waits for a process that is restarting.
