@@ -20,7 +20,11 @@ type slots struct {
 }
 
 func newSlots(n int) *slots {
-	return &slots{free: semaphore.NewWeighted(int64(n)), long: semaphore.NewWeighted(1), urgent: semaphore.NewWeighted(1)}
+	return &slots{
+		free:   semaphore.NewWeighted(int64(n)),
+		long:   semaphore.NewWeighted(1),
+		urgent: semaphore.NewWeighted(1),
+	}
 }
 
 func (s *slots) acquire(ctx context.Context) error {

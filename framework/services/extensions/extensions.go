@@ -146,7 +146,7 @@ type lane struct {
 }
 
 // sharesOf divides at least four slots. A script with its instances gets half, and an address or a tenant a quarter.
-// Jobs get half of each share.
+// Jobs get half of each share, and half of all slots.
 func sharesOf(r *outgoing.Request, limit int) (shares []fairqueue.Share) {
 	add := func(key any, slots int) { shares = append(shares, fairqueue.Share{Key: key, Limit: max(1, slots)}) }
 	laneOf := func(owner any) lane { return lane{owner, r.Urgent, r.InJob} }
