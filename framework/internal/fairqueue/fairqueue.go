@@ -121,7 +121,7 @@ func (q *Queue) rotate(client netip.Prefix) {
 			others = append(others, w)
 		}
 	}
-	q.waiting = append(others, own...)
+	q.waiting = slices.Concat(others, own)
 }
 
 // remove removes waiter i from the queue and returns it.
