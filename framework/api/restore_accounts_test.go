@@ -45,14 +45,17 @@ function GET()
       all[name], identities = account.password, identities + 1
     end
   end
-  assert(#state.keys("login:identity:") == identities)
+  for _, key in ipairs(state.keys("login:identity:")) do
+    if all[state.get(key):lower()] ~= "removed" then identities = identities - 1 end
+  end
+  assert(identities == 0)
   return all
 end`
 
 const (
 	savedAccounts  = "ada=stale bob=stale cy=stale fay=removed gus=removed"
 	liveAccounts   = "ada=new bob=removed cy=released dee=new eve=removed fay=new gus=released"
-	sparedAccounts = "ada=new bob=removed cy=removed eve=removed fay=removed gus=removed"
+	sparedAccounts = "ada=new bob=removed cy=removed dee=new eve=removed fay=new gus=removed"
 )
 
 // openAccounts returns a station on which an object has liveAccounts, and a backup in which it has savedAccounts.
@@ -105,7 +108,7 @@ func TestRestoreSparesAccounts(t *testing.T) {
 	t.Parallel()
 	for query, object := range map[string]string{"": "site", "object=site": "site", "object=team:a": "team:a", "object=team:*": "team:a"} {
 		s, file := openAccounts(t, object)
-		done := s.replace(query, file, "roles of 1 account in "+object, "skips 2 accounts", "after the backup: 2 accounts")
+		done := s.replace(query, file, "roles of 1 account in "+object, "skips 2 accounts", "backup lacks: 2 accounts")
 		s.wantAccounts(object, sparedAccounts)
 		stored := s.do("GET", "/api/backup", "").body
 		for _, trace := range []string{"stale", "BOB", "user:bob"} {
@@ -137,9 +140,72 @@ func TestRestoreAccountsOfOtherOwners(t *testing.T) {
 
 	s, file = openAccounts(t, "site")
 	for range 2 {
-		s.replace("object=site&as=copy", file)
+		s.replace("object=site&as=copy", file, "takes 3 accounts in copy from the backup")
 		s.wantAccounts("copy", savedAccounts)
 		s.setAccounts("copy", liveAccounts)
+	}
+}
+
+func TestRestoreWarnsOfAccountsFromTheBackup(t *testing.T) {
+	t.Parallel()
+	s, file := openAccounts(t, "team:a")
+	open(t).replace("", file, "takes 3 accounts in team:a from the backup")
+
+	s.do("DELETE", "/api/objects/team:a", "").wantStatus(t, 200)
+	s.replace("object=team:a", file, "takes 3 accounts in team:a from the backup")
+	s.wantAccounts("team:a", savedAccounts)
+
+	s = open(t, "site.lua", accountKeys+` function DELETE() state.delete("login:user:ada") state.delete("login:identity:adastale") end`)
+	s.setAccounts("site", "ada=stale")
+	file = s.do("GET", "/api/backup", "").body
+	s.do("DELETE", "/objects/site", "").wantStatus(t, 204)
+	s.replace("", file, "takes 1 account in site from the backup")
+	s.wantAccounts("site", "ada=stale")
+}
+
+// TestRestoreNamesNewAdmins needs several pages of accounts. Every tenth is an admin.
+func TestRestoreNamesNewAdmins(t *testing.T) {
+	t.Parallel()
+	s := open(t, "site.lua", `
+function POST()
+  for i = 1000, 3499 do state.set("login:user:u" .. i, { name = "U\27" .. i, role = i % 10 == 0 and "admin" or "member" }) end
+end
+function GET() return tostring(state.count{ prefix = "login:user:" }) end`)
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/site", "").wantStatus(t, 204)
+	const counted = `the accounts that the backup lacks: 2500 accounts in site. Admins among them: "U\x1b1000" in site, "U\x1b1010"`
+	const last = `"U\x1b1090" in site and 240 more.`
+	s.replace("", file, "keeps "+counted, last+" To remove these accounts, pass --accounts.")
+	if got := s.do("GET", "/objects/site", "").body; got != "2500" {
+		t.Errorf("got %s accounts, want all of them", got)
+	}
+	s.replace("accounts=true", file, "deletes "+counted, last)
+	if got := s.do("GET", "/objects/site", "").body; got != "0" {
+		t.Errorf("got %s accounts after --accounts, want none", got)
+	}
+}
+
+// TestRestoreKeepsLoginKeysOfAnyKind covers the keys that are neither accounts nor markers.
+func TestRestoreKeepsLoginKeysOfAnyKind(t *testing.T) {
+	t.Parallel()
+	s := open(t, "site.lua", `
+function POST(request)
+  for _, key in ipairs(state.keys("login:")) do state.delete(key) end
+  state.set("login:identity:" .. request.age, "a removed user")
+  state.set("login:other:" .. request.age, true)
+  state.set("login:signup:" .. request.age, true, { ttl = 600 })
+end
+function GET() return table.concat(state.keys("login:"), " ") end`)
+	s.do("POST", "/objects/site?age=old", "").wantStatus(t, 204)
+	file := s.do("GET", "/api/backup", "").body
+	s.do("POST", "/objects/site?age=new", "").wantStatus(t, 204)
+	s.replace("", file)
+	if got, want := s.do("GET", "/objects/site", "").body, "login:identity:new login:other:new"; got != want {
+		t.Errorf("got the keys %q, want %q", got, want)
+	}
+	stored := s.do("GET", "/api/backup", "").body
+	if strings.Contains(stored, "login:signup:old") || strings.Contains(stored, "login:signup:new") {
+		t.Error("the expiration time of a dropped key remains")
 	}
 }
 
@@ -151,6 +217,12 @@ func TestRestoreNeedsAccounts(t *testing.T) {
 	s.wantAccounts("site", liveAccounts)
 	s.replace("accounts=true", file, "takes 3 accounts in site from the backup. Old passwords")
 	s.wantAccounts("site", savedAccounts+" eve=removed")
+
+	s = open(t, "site.lua", accountKeys) // the backup is older than all accounts
+	file = s.do("GET", "/api/backup", "").body
+	s.setAccounts("site", "ada=new")
+	s.store.losses = []storage.Loss{{Object: "site", What: "a line is damaged", State: true}}
+	s.do("PUT", "/api/restore?replace=true&force=true&discard=true", file).wantError(t, 409, "needs_accounts")
 }
 
 // TestRemovalDuringARestore removes an account between the plan and the freeze. The backup is older than all accounts in one case.

@@ -72,6 +72,12 @@ func (r *restore) prepare(ctx context.Context, from io.Reader) error {
 		return errs.New(errs.Conflict, "object_exists",
 			"The object %q already exists, so nothing was restored. Confirm that existing objects may be replaced.", r.plan.Objects[i].ID)
 	}
+	if err := r.findNewNames(ctx); err != nil {
+		return err
+	}
+	if err := r.orderByNewNames(); err != nil {
+		return err
+	}
 	r.warnOfMessages(ctx)
 	return cmp.Or(r.warnOfAccounts(ctx), r.warnOfOthers(ctx), r.checkRoom(ctx))
 }

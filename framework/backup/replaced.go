@@ -44,6 +44,11 @@ func (r *restore) freeze() {
 			names[id.Object(instance.MountedPrefix(object.Script(), tenant)+"*")] = true
 		}
 	}
+	for _, holders := range r.newNames.byLife { // their accounts are read in several steps
+		for _, name := range holders {
+			names[name] = true
+		}
+	}
 	objects := slices.Collect(maps.Keys(names))
 	rpc.Gather(append(r.Cluster.ActivePeers(), r.Station), func(station id.Station) (struct{}, bool) {
 		request, end := context.WithCancel(ctx)

@@ -24,13 +24,15 @@ const (
 	UserPrefix     = LoginPrefix + "user:"     // + folded name: the whole account
 	removedPrefix  = LoginPrefix + "removed:"  // + hash of the folded name: removed, or "released"
 	identityPrefix = LoginPrefix + "identity:" // + hash of a provider's identity: the account's name
-	pendingPrefix  = LoginPrefix + "pending:"  // a login that waits for its second factor
 	removed        = `"removed"`
 )
 
-// Accounts holds the keys of the login module in an object that a restore replaces.
+// Keys is a part of an object's state, by key.
+type Keys map[string]storage.StateChange
+
+// Accounts holds the current keys of the login module in an object that is being restored.
 type Accounts struct {
-	Live     map[string]storage.StateChange
+	Live     Keys
 	Replace  bool // the export's accounts replace the live ones, so only the other removed names are kept
 	Reversal bool // the export can have accounts that are newer than a removal, which a restore has brought back since
 }
@@ -41,12 +43,44 @@ type SavedAccount struct {
 	Written hlc.Time
 }
 
+// Add adds live keys. If an instance exists under two names, the newer value of each key counts.
+func (a *Accounts) Add(keys Keys) {
+	for key, c := range keys {
+		if c.Stamp.Time >= a.Live[key].Stamp.Time {
+			a.Live[key] = c
+		}
+	}
+}
+
+// has reports whether an account is live, and has not been removed under another name of the instance.
+func (a *Accounts) has(user string) bool {
+	live, found := a.Live[user]
+	return found && !a.Removed(user, live.Stamp.Time)
+}
+
+// Users returns the sorted keys of the live accounts.
+func (a *Accounts) Users() (users []string) {
+	for key := range a.Live {
+		if strings.HasPrefix(key, UserPrefix) && a.has(key) {
+			users = append(users, key)
+		}
+	}
+	slices.Sort(users)
+	return users
+}
+
+// Admin returns the name of the live account with the given key, and reports whether it has the role "admin".
+func (a *Accounts) Admin(user string) (name string, isAdmin bool) {
+	fields := gjson.GetManyBytes(a.Live[user].Value, "name", "role")
+	return fields[0].String(), fields[1].String() == "admin"
+}
+
 // Keeps reports whether the live object has an export's account, given its key and ID. Another user may have taken the name while the
 // account was missing, and then has another ID. Accounts from earlier versions and accounts that reuse a released name have none.
 func (a *Accounts) Keeps(user, savedID string) bool {
-	live, found := a.Live[user]
-	liveID := fieldOf(live, "id")
-	return found && (liveID == "" || liveID == savedID)
+	liveID := fieldOf(a.Live[user], "id")
+	isSame := liveID == "" || liveID == savedID
+	return isSame && a.has(user)
 }
 
 func markerOf(user string) string {
@@ -78,7 +112,7 @@ func (a *Accounts) copyState(w *rewriter, content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	state, cols := map[string]storage.StateChange{}, make([][]byte, text.StateColumns)
+	state, cols := Keys{}, make([][]byte, text.StateColumns)
 	for _, line := range lines[min(1, len(lines)):] {
 		how := text.Split(bytes.TrimSuffix(line, []byte("\n")), cols)
 		c, ok := text.ParseChange(cols, how)
@@ -90,6 +124,7 @@ func (a *Accounts) copyState(w *rewriter, content io.Reader) error {
 	a.keepRemovals(state)
 	if !a.Replace {
 		a.keepRecords(state)
+		eraseHistory(state)
 	}
 	merged := [][]byte{[]byte(text.StateHeader)}
 	for _, key := range slices.Sorted(maps.Keys(state)) {
@@ -101,7 +136,7 @@ func (a *Accounts) copyState(w *rewriter, content io.Reader) error {
 
 // keepRemovals adds the live markers to an export's state. If a name then has both an account and a marker, it deletes one of them.
 // A released name whose data returns counts as removed again.
-func (a *Accounts) keepRemovals(state map[string]storage.StateChange) {
+func (a *Accounts) keepRemovals(state Keys) {
 	for key, c := range a.Live {
 		if strings.HasPrefix(key, removedPrefix) && (string(c.Value) == removed || string(state[key].Value) != removed) {
 			state[key] = c
@@ -120,33 +155,48 @@ func (a *Accounts) keepRemovals(state map[string]storage.StateChange) {
 	}
 }
 
-// keepRecords replaces the accounts in an export's state with their live records and identities. It drops the module's history, which has
-// old credentials and removed names, and the pending logins.
-func (a *Accounts) keepRecords(state map[string]storage.StateChange) {
-	kept, restored := map[string]bool{}, map[string]bool{}
+// keepRecords replaces the login keys in an export's state with the live ones, except for the markers, which
+// keepRemovals has merged. An export's account stays, with its identities, unless the live object has that account.
+// Keys that expire, such as pending logins, are dropped from both.
+func (a *Accounts) keepRecords(state Keys) {
+	restored := map[string]bool{} // the names of the export's accounts that stay
 	for key, c := range state {
-		if c.Deleted || !strings.HasPrefix(key, UserPrefix) {
-			continue
-		}
-		if a.Keeps(key, fieldOf(c, "id")) {
-			state[key], kept[fieldOf(a.Live[key], "name")] = a.Live[key], true
-		} else {
+		if !c.Deleted && strings.HasPrefix(key, UserPrefix) && !a.Keeps(key, fieldOf(c, "id")) {
 			restored[fieldOf(c, "name")] = true
 		}
 	}
 	maps.DeleteFunc(state, func(key string, c storage.StateChange) bool {
-		return strings.HasPrefix(key, identityPrefix) && !restored[string(c.Value)] ||
-			strings.HasPrefix(strings.TrimPrefix(key, keyspace.Expiry), pendingPrefix)
+		switch {
+		case strings.HasPrefix(key, UserPrefix):
+			return c.Deleted || a.Keeps(key, fieldOf(c, "id"))
+		case strings.HasPrefix(key, identityPrefix):
+			return !restored[string(c.Value)]
+		case strings.HasPrefix(key, removedPrefix):
+			return false
+		}
+		return strings.HasPrefix(strings.TrimPrefix(key, keyspace.Expiry), LoginPrefix)
 	})
+	for _, key := range a.Users() {
+		if _, displaced := state[key]; !displaced {
+			state[key] = a.Live[key]
+			delete(state, markerOf(key))
+		}
+	}
+	for key, c := range a.Live {
+		_, expires := a.Live[keyspace.Expiry+key]
+		isMerged := strings.HasPrefix(key, UserPrefix) || strings.HasPrefix(key, removedPrefix)
+		if strings.HasPrefix(key, LoginPrefix) && !isMerged && !expires {
+			state[key] = c
+		}
+	}
+}
+
+// eraseHistory drops the history of the login keys in an export's state, which has old credentials and removed names.
+func eraseHistory(state Keys) {
 	for row, c := range state {
 		if key, note := history.ErasureOf(c); strings.HasPrefix(key, LoginPrefix) {
 			delete(state, row)
 			state[note.Key] = note
-		}
-	}
-	for key, c := range a.Live {
-		if strings.HasPrefix(key, identityPrefix) && kept[string(c.Value)] {
-			state[key] = c
 		}
 	}
 }

@@ -169,6 +169,7 @@ func TestLoginWays(t *testing.T) {
 		{"live", "true", "after"},
 		{"undo", "station undo club --yes --to $moment", "before"},
 		{"restore", "station restore --yes --from backup.tar", "before"},
+		{restoreAcrossRename, "station rename club:ada club:ida --yes && station restore --yes --from backup.tar", "before"},
 	} {
 		t.Run(repair.name, func(t *testing.T) {
 			t.Parallel()
@@ -178,7 +179,7 @@ func TestLoginWays(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer mail.Close() //nolint:errcheck // the test is over
-			s, site := launchAccounts(t, "STATION_SMTP="+mail.URL, "STATION_MAIL_FROM=club@example.com")
+			s, site := launchForRepair(t, repair.name, "STATION_SMTP="+mail.URL, "STATION_MAIL_FROM=club@example.com")
 			manager := newDevice(t, site).post("/add", "name", "manager", "role", "admin").post("/enter", "name", "manager")
 			manager.post("/note", "text", "before")
 			accounts := prepareAccounts(manager, mail.Folder)
@@ -196,7 +197,7 @@ func TestLoginWays(t *testing.T) {
 
 			for _, a := range accounts {
 				want := a.way.want[a.change]
-				if a.way.endsAtRestore && repair.name == "restore" {
+				if a.way.endsAtRestore && strings.HasPrefix(repair.name, "restore") {
 					want = noSession
 				}
 				if want == asNewcomer {

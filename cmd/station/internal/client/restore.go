@@ -34,7 +34,8 @@ func buildRestore(own Locate) []*cobra.Command {
 	f.String("backup", "", "restore from a backup that the station keeps: latest, an ID from \"station backup ls\", "+
 		"or the newest one from this `time` or earlier, such as '2026-01-31 14:00' or 2d")
 	f.String("as", "", "restore the selection as a copy with this `ID` or wildcard, leaving the original unchanged")
-	f.Bool("accounts", false, "take the backup's accounts instead of keeping the current ones; old credentials and removed users return")
+	f.Bool("accounts", false,
+		"take the backup's accounts and delete newer ones; old credentials and removed users return")
 	f.Bool("dry-run", false, "show the preview and change nothing")
 	f.Lookup("discard").Usage = "restore even if the data that it replaces cannot be saved first"
 	f.Lookup("force").Usage = "accept lost state, replace another tenant, or restore a script that does not fit the instances that stay"
