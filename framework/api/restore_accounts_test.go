@@ -191,7 +191,7 @@ func TestRestoreKeepsLoginKeysOfAnyKind(t *testing.T) {
 	s := open(t, "site.lua", `
 function POST(request)
   for _, key in ipairs(state.keys("login:")) do state.delete(key) end
-  state.set("login:identity:" .. request.age, "a removed user")
+  state.set("login:identity:" .. request.age, { removal = "login:removed:someone" })
   state.set("login:other:" .. request.age, true)
   state.set("login:signup:" .. request.age, true, { ttl = 600 })
 end
@@ -206,6 +206,11 @@ function GET() return table.concat(state.keys("login:"), " ") end`)
 	stored := s.do("GET", "/api/backup", "").body
 	if strings.Contains(stored, "login:signup:old") || strings.Contains(stored, "login:signup:new") {
 		t.Error("the expiration time of a dropped key remains")
+	}
+	s.replace("accounts=true", file)
+	got := s.do("GET", "/objects/site", "").body
+	if want := "login:identity:new login:identity:old login:other:old login:signup:old"; got != want {
+		t.Errorf("got the keys %q after --accounts, want %q", got, want)
 	}
 }
 

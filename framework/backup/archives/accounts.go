@@ -23,7 +23,7 @@ const (
 	LoginPrefix    = revert.Accounts
 	UserPrefix     = LoginPrefix + "user:"     // + folded name: the whole account
 	removedPrefix  = LoginPrefix + "removed:"  // + hash of the folded name: removed, or "released"
-	identityPrefix = LoginPrefix + "identity:" // + hash of a provider's identity: the account's name
+	identityPrefix = LoginPrefix + "identity:" // + hash of a provider's identity: the account's name, or its removal
 	removed        = `"removed"`
 )
 
@@ -122,7 +122,9 @@ func (a *Accounts) copyState(w *rewriter, content io.Reader) error {
 		state[c.Key] = c
 	}
 	a.keepRemovals(state)
-	if !a.Replace {
+	if a.Replace {
+		a.keepRemovedIdentities(state)
+	} else {
 		a.keepRecords(state)
 		eraseHistory(state)
 	}
@@ -151,6 +153,16 @@ func (a *Accounts) keepRemovals(state Keys) {
 		if !a.Replace && a.Removed(key, c.Stamp.Time) {
 			delete(state, key)
 			state[marker] = storage.StateChange{Key: marker, Value: []byte(removed), Stamp: a.Live[marker].Stamp}
+		}
+	}
+}
+
+// keepRemovedIdentities adds the live identities of removed accounts to an export's state, unless it uses them.
+func (a *Accounts) keepRemovedIdentities(state Keys) {
+	for key, c := range a.Live {
+		isUsed := len(state[key].Value) > 0
+		if strings.HasPrefix(key, identityPrefix) && fieldOf(c, "removal") != "" && !isUsed {
+			state[key] = c
 		}
 	}
 }
@@ -201,7 +213,7 @@ func eraseHistory(state Keys) {
 	}
 }
 
-// fieldOf returns a field of an account as JSON, or "".
-func fieldOf(account storage.StateChange, name string) string {
-	return gjson.GetBytes(account.Value, name).Raw
+// fieldOf returns a field of a record as JSON, or "".
+func fieldOf(record storage.StateChange, name string) string {
+	return gjson.GetBytes(record.Value, name).Raw
 }
