@@ -15,7 +15,7 @@ route("GET /site.css", embed "lib/site.css" .. embed "lib/team.css")
 -- This site has no accounts, so its page /login asks for a team.
 login.layout = embed "lib/team.html"
 login.templates.form = team_form
-login.texts.name = "Email address"
+login.templates.password = embed "confirm.html"
 
 local TEAM = {
   team = { max = 40, pattern = "%w[%w-]*%w", message = "Use 2 to 40 letters, digits and hyphens for the team's name." },
@@ -41,6 +41,12 @@ local function address_of(team, call)
   return port and "http://" .. team .. ".team.localhost" .. port or "https://" .. team .. "." .. object.host
 end
 
+-- Returns the reason why a team's name or its owner's address is refused, or nil.
+local function input_problem(team, address)
+  if team == "www" then return name_taken end
+  return (select(3, validate({ team = team, name = address }, TEAM)))
+end
+
 -- Creates a team, and returns the URL that logs its owner in. Otherwise returns nil, a message and a status.
 local function create_team(team, owner, call)
   local result, status = objects.create("team:" .. team, { name = owner.name, password = owner.password })
@@ -57,8 +63,8 @@ web.route("POST /{$}", { access = "public" }, function(request, call)
   local function refuse(status, problem)
     return show_form(status, { team = team, name = request.name, error = problem })
   end
-  local _, _, invalid = validate({ team = team, name = request.name }, TEAM)
-  if invalid or team == "www" then return refuse(422, invalid or name_taken) end
+  local invalid = input_problem(team, request.name)
+  if invalid then return refuse(422, invalid) end
 
   if verify_emails then
     if objects.exists("team:" .. team) then return refuse(409, name_taken) end
@@ -72,9 +78,12 @@ web.route("POST /{$}", { access = "public" }, function(request, call)
   return nil, 303, { Location = url }
 end)
 
--- Runs when the owner has followed the emailed link and has chosen a password.
+-- Handles confirm.html. The owner can change the team's name there, because it was not reserved.
 function login.on_sign_up(request, call)
-  local url, problem = create_team(request.team, request, call)
+  local team = call.form.team and call.form.team[1]:lower() or request.team
+  local invalid = input_problem(team, request.name)
+  if invalid then return nil, invalid end
+  local url, problem = create_team(team, request, call)
   if not url then return nil, problem end
   return nil, 303, { Location = url }
 end

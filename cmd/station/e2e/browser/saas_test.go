@@ -81,6 +81,9 @@ func TestSaaSVerifiesEmails(t *testing.T) {
 	eve.open(evesLink)
 	eve.fill(password, "another horse\r")
 	eve.waitForText("That team name is taken.")
+	eve.fill("Team name", "eves") // Tab selects the earlier name
+	eve.fill(password, "another horse\r")
+	eve.waitForText("Team eves")
 
 	ada.press("Members")
 	ada.waitForText("Search by name or role")

@@ -1,8 +1,9 @@
 // Package commonpasswords recognizes the passwords that attackers try first.
 //
 // The list is that of github.com/trustelem/zxcvbn (see LICENSE.txt), without the passwords that are too short to be
-// chosen. The package embeds a compressed copy, because importing the library would make every process allocate
-// 1.5 MB at startup. TestList checks the copy against the library.
+// chosen, and with the runs and repetitions that the library finds by other means, such as "87654321". The package
+// embeds a compressed copy, because importing the library would make every process allocate 1.5 MB at startup.
+// TestList checks the copy against the library.
 package commonpasswords
 
 import (

@@ -1,7 +1,8 @@
 -- The account records of station.login.
 --
--- The state holds only hashes of passwords, session tokens, keys and links, so reading it is not enough to log in. Stations of different
--- releases share the records, and a restore reads their keys, so a release may add fields but must not change the existing ones:
+-- The records hold only hashes of passwords, session tokens, keys and links, so reading them is not enough to log in.
+-- Stations of different releases share the records, and a restore reads their keys, so a release may add fields but
+-- must not change the existing ones:
 --
 --   login:user:ada       { id, name, role, term, password, imported, asked, link = { hash, ends, by, term },
 --                          identities = { [issuer] = subject }, factor = { secret, step, recovery },

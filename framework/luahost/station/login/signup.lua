@@ -11,6 +11,7 @@ local common = require "station.login.common"
 local finish = require "station.login.finish"
 local pages = require "station.login.pages"
 local passwords = require "station.login.passwords"
+local sessions = require "station.login.sessions"
 local urls = require "station.login.urls"
 local say, text = common.say, common.text
 
@@ -34,21 +35,18 @@ local function link_key(token) return "login:signup:" .. crypto.sha256(token) en
 -- Reports whether a name is one plain address. Anything else could verify a name through another mailbox, as with
 -- "ada@example.com <eve@example.org>", an encoded word, or a Unicode character that folds to an ASCII one.
 local function is_address(name)
-  return utf8.key(name) ~= nil and name:find("^[%w._+'&-]+@[%w-]+%.[%w.-]*%w$") ~= nil and not name:find("..", 1, true)
+  local has_stray_dot = ("." .. name):find("%.[.@]")
+  return utf8.key(name) ~= nil and name:find("^[%w._+'&-]+@[%w-]+%.[%w.-]*%w$") ~= nil and not has_stray_dot
 end
 
--- Counts a request toward all limits and returns nil. If one is reached, counts nothing and returns its seconds left.
-local function count_request(call, name)
-  local counters = {
+-- Returns the counters to which an email adds.
+local function counters_for(call, name)
+  local mailbox = name:lower():gsub("%+.*@", "@") -- without its subaddress
+  return {
     { limit = client_limit, key = "sign-ups from " .. common.client(call) },
-    { limit = recipient_limit, key = "sign-ups to " .. name:lower() },
+    { limit = recipient_limit, key = "sign-ups to " .. mailbox },
     { limit = site_limit(), key = "sign-ups" },
   }
-  for _, counter in ipairs(counters) do
-    local requests, seconds_left = audit.count(counter.limit, counter.key, 0)
-    if requests >= counter.limit.max then return seconds_left end
-  end
-  for _, counter in ipairs(counters) do audit.count(counter.limit, counter.key, 1) end
 end
 
 -- Implements login.sign_up.
@@ -62,14 +60,18 @@ function signup.start(call, name, fields)
   if not common.is_on "passwords" then return nil, say "no_passwords", 403 end
   name = common.trim(common.bounded(name))
   if not is_address(name) then return nil, say "bad_email", 422 end
-  local seconds_left = count_request(call, name)
-  if seconds_left then return nil, common.try_again("too_many_sign_ups", seconds_left), 429 end
+  local counters = counters_for(call, name)
+  for _, counter in ipairs(counters) do
+    local emails, seconds_left = audit.count(counter.limit, counter.key, 0)
+    if emails >= counter.limit.max then return nil, common.try_again("too_many_sign_ups", seconds_left), 429 end
+  end
 
   local token = crypto.random_token()
   local email_text = say("sign_up_text", { link = urls.link(base, name, token) })
   if not mail.send{ to = name, subject = say "sign_up_subject", text = email_text } then
     return nil, say "email_failed", 503
   end
+  for _, counter in ipairs(counters) do audit.count(counter.limit, counter.key, 1) end
   local pending = json.encode{ name = name, fields = fields }
   state.set(link_key(token), crypto.encrypt(token, pending), { ttl = link_ttl })
   return true
@@ -92,7 +94,7 @@ end
 -- Serves the page of a pending sign-up's link.
 function signup.serve(pending, request, call)
   local function show_form(wrong)
-    local values = { name = pending.name, wrong = wrong, token = request.token }
+    local values = { name = pending.name, wrong = wrong, token = request.token, fields = pending.fields }
     return pages.show(call, "password", say "choose_title", values, wrong and 422)
   end
   local is_available, unavailable = accounts.new(pending.name)
@@ -101,11 +103,13 @@ function signup.serve(pending, request, call)
   local wrong = passwords.problem(request.password, pending.name)
   if wrong then return show_form(wrong) end
 
-  local fields = pending.fields
-  fields.name = pending.name
-  fields.password = text(request.password)
+  local verified = {}
+  for field, value in pairs(pending.fields) do verified[field] = value end
+  verified.name = pending.name
+  verified.password = text(request.password)
   audit.act_as(pending.name)
-  local body, status, headers = common.settings.on_sign_up(fields, call)
+  sessions.inherit(nil)
+  local body, status, headers = common.settings.on_sign_up(verified, call)
   local is_refused = body == nil and type(status) == "string"
   if is_refused then return show_form(status) end
   if (status or 200) < 400 then state.erase(link_key(request.token)) end

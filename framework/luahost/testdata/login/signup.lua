@@ -5,7 +5,10 @@ object = { access = "public", host = "club.example" }
 local login = require "station.login"
 login.send_emails = true
 
-function object.before(_, call) call.ip = call.headers["x-ip"] end
+function object.before(_, call)
+  call.ip = call.headers["x-ip"]
+  login.user(call)
+end
 
 route("GET /me", function(_, call) return login.user(call) or "nobody" end)
 route("POST /signup", function(request, call)
@@ -19,7 +22,9 @@ function login.on_sign_up(request, call)
   if state.get("closed") == "message" then return nil, "We are closed." end
   if state.get("closed") == "status" then return "Later.", 503 end
   state.set("plan:" .. request.name, request.plan or "free")
-  return add_account(request, call)
+  if not state.get("own_hook") then return add_account(request, call) end
+  assert(login.add(request.name, request.password))
+  login.enter(call, request.name)
 end
 
 local password = { password = "correct horse" }
@@ -98,6 +103,19 @@ function test_responses_do_not_reveal_accounts()
   assert(histories[1] == histories[2] and histories[1] == histories[3])
 end
 
+function test_subaddresses_share_a_limit()
+  for i = 1, 3 do assert(link_for("ada+" .. i .. "@example.com")) end
+  assert(sign_up("Ada@example.com").status == 429)
+end
+
+function test_a_new_account_does_not_inherit_the_age_of_a_session()
+  send("POST " .. link_for("ada@example.com"), password)
+  test.advance(3600)
+  state.set("own_hook", true)
+  send("POST " .. link_for("bob@example.com"), password)
+  assert(send("GET /me").body == "bob@example.com" and send("GET /login/factor").status == 200)
+end
+
 function test_limits_leave_room_for_resets()
   for i = 1, 10 do assert(sign_up(i .. "@example.com", "2001:db8:1:" .. i .. "::1").status == 200) end
   assert(sign_up("11@example.com", "2001:db8:1:11::1").status == 429)
@@ -121,6 +139,7 @@ function test_refuses_names_that_lead_to_another_mailbox()
   for _, name in ipairs{
     "", "ada", "ada@example", "ada@example.com <eve@example.org>", "ada@example.com,eve@example.org", "ada@example.com@example.org",
     "ada@example.com\nBcc: eve@example.org", '"eve@example.org"@example.com', "eve%example.org@example.com", "ada@example.com.",
+    ".ada@example.com", "ada.@example.com", "ada@example..com",
     "=?utf-8?q?eve=40example.org?=@example.com", "straße@example.com", "ada@exämple.com", ("a"):rep(100) .. "@example.com",
   } do
     local response, link = sign_up(name)
@@ -144,5 +163,6 @@ end
 function test_reports_an_email_that_cannot_be_sent()
   test.answer(function() end)
   for _ = 1, 100 do mail.send{ to = "news@example.com", text = "News" } end
-  assert(send("POST /signup", { name = "ada@example.com" }).status == 503 and #state.keys("login:") == 0)
+  for _ = 1, 4 do assert(send("POST /signup", { name = "ada@example.com" }).status == 503) end
+  assert(#state.keys("login:") == 0)
 end
