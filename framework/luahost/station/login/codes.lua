@@ -34,7 +34,8 @@ end
 
 local function hash_of(factor, code) return crypto.hmac_sha256(factor.secret, code):sub(1, 32) .. " " end
 
--- Replaces a factor's recovery codes and returns them. Each has 120 random bits, so it needs neither a slow hash nor a rate limit.
+-- Replaces a factor's recovery codes and returns them. Each has 120 random bits, so it needs neither a slow hash
+-- nor a rate limit.
 function codes.new_recovery(factor)
   local list = {}
   factor.recovery = ""

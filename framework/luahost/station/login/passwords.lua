@@ -104,7 +104,8 @@ local function first_factor(call, name, password)
   if failures >= tries then return nil, common.try_again("too_many_logins", seconds), 429 end
   if correct then return account end
 
-  -- Every login starts a new counter for a browser, so one member could reach site_limit if known browsers counted for the site.
+  -- Every login starts a new counter for a browser, so one member could reach site_limit if known browsers
+  -- counted for the site.
   if not browser then audit.count(site_limit, "wrong", 1) end
   return nil, say "wrong_login", 401
 end

@@ -16,7 +16,7 @@ function urls.from_segment(segment)
   return (text(segment):gsub("~(%x%x)", { ["2E"] = ".", ["2F"] = "/", ["5C"] = "\\", ["7E"] = "~" }))
 end
 
--- Returns the URL that the script gives the site, or nil. For a tenant, that is its subdomain. Its own domain must not
+-- Returns the site's URL as set in the script, or nil. For a tenant, that is its subdomain. Its own domain must not
 -- receive links, because any of its admins, even a removed one, may control that domain.
 function urls.configured(call)
   local host = common.hosts()[1]

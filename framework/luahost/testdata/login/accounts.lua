@@ -15,7 +15,9 @@ end)
 local day = 24 * 3600
 local function send(browser, line, form) return test.request(line, { browser = browser, form = form, visitor = true }) end
 local function me(browser) return send(browser, "GET /me").body end
-local function log_in(browser, name, password) return send(browser, "POST /login", { name = name, password = password or "correct horse" }) end
+local function log_in(browser, name, password)
+  return send(browser, "POST /login", { name = name, password = password or "correct horse" })
+end
 local function manage(browser, action, name, role)
   return send(browser, "POST /login/accounts", { action = action, name = name, role = role })
 end
@@ -174,7 +176,9 @@ account reset: bob by user ada
 account removed: bob by user ada
 name released: bob by user ada]], changes())
   local all = json.encode(log.query{})
-  for _, secret in ipairs{ "horse", recovery, key:sub(5, 20), link:match("[^/]+$"), "argon2" } do assert(not all:find(secret, 1, true), secret) end
+  for _, secret in ipairs{ "horse", recovery, key:sub(5, 20), link:match("[^/]+$"), "argon2" } do
+    assert(not all:find(secret, 1, true), secret)
+  end
 end
 
 function test_the_log_names_each_limit_once()
