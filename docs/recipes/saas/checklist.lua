@@ -6,11 +6,15 @@ local validate = require "station.validate"
 local layout, page = embed "lib/team.html", embed "page.html"
 local max_tasks = 50
 
+-- An operator who calls a checklist by its ID bypasses the team, and has no account.
+local function account_of(call) return call.account or { name = "operator" } end
+
 function GET(_, call)
   local name = call.instance:match("[^.]+$")
   local title = name:gsub("-", " "):gsub("^%l", string.upper)
   local main = html.render(page, { name = name, title = title })
-  local values = { title = title, main = main, user = call.account.name, is_admin = call.account.role == "admin" }
+  local account = account_of(call)
+  local values = { title = title, main = main, user = account.name, is_admin = account.role == "admin" }
   return html.render(layout, values), 200, "text/html"
 end
 
@@ -22,7 +26,7 @@ end)
 function change(message, call)
   local tasks = json.array()
   for _, task in ipairs(state.get("tasks", {})) do
-    if task.id == message.id then task.done_by = message.done and call.account.name or nil end
+    if task.id == message.id then task.done_by = message.done and account_of(call).name or nil end
     if not (message.clear and task.done_by) then table.insert(tasks, task) end
   end
   if message.add then
