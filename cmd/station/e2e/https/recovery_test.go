@@ -94,7 +94,8 @@ func TestRecoverByTheGuide(t *testing.T) {
 		return stationtest.Get(t.Context(), browser, "https://acme.com/").Status == http.StatusOK
 	})
 	link := stationtest.Send(t, browser, http.MethodGet, "https://acme.com/link", "", nil)
-	login := stationtest.Send(t, browser, http.MethodPost, strings.Trim(link.Body, "\"\n"), "password=correct+horse", nil)
+	linkAtDomain := strings.Replace(strings.Trim(link.Body, "\"\n"), "ada.teams.example.com", "acme.com", 1)
+	login := stationtest.Send(t, browser, http.MethodPost, linkAtDomain, "password=correct+horse", nil)
 	cookie, _, _ := strings.Cut(login.Header.Get("Set-Cookie"), ";")
 	visit := func() {
 		t.Helper()
