@@ -6,6 +6,7 @@ import (
 	"errors"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 	"github.com/dbbasic/station/sdk/storage/text"
@@ -61,7 +62,7 @@ func (f *Forward) Next() (line []byte, at int64, err error) {
 	return line, at, nil
 }
 
-// fill reads another block and appends it to the unconsumed data.
+// fill moves the unconsumed data to the start of the buffer, and appends another block.
 func (f *Forward) fill() (more bool, err error) {
 	left := len(f.buf) - f.used
 	from := f.pos + int64(left)
@@ -74,12 +75,13 @@ func (f *Forward) fill() (more bool, err error) {
 	if n <= 0 {
 		return false, nil
 	}
-	buf := make([]byte, left+n)
-	copy(buf, f.buf[f.used:])
-	if err := vfs.ReadFull(f.r, buf[left:], from); err != nil {
+	copy(f.buf, f.buf[f.used:])
+	f.buf = slices.Grow(f.buf[:left], n)
+	f.used = 0
+	if err := vfs.ReadFull(f.r, f.buf[left:left+n], from); err != nil {
 		return false, err
 	}
-	f.buf, f.used = buf, 0
+	f.buf = f.buf[:left+n]
 	return true, nil
 }
 
