@@ -19,13 +19,11 @@ func TestCallerOwnsValues(t *testing.T) {
 	const perLevel = 3 * record.BlockSize / 1000
 	s := newFolder(t).open()
 	var want []storage.StateChange
-	const never = 1 << 30
-	for i, levels := range []levelSizes{{}, {1, never}, {never, never}, {never, never}} {
-		s.levels = levels
-		c := smallCommit("a", uint64(i+1))
+	for l := range allLevels + 1 {
+		c := smallCommit("a", uint64(l+1))
 		c.State = nil
 		for n := range perLevel {
-			change := storage.StateChange{Key: fmt.Sprintf("k%03d.%d", n, i), Stamp: c.Stamp}
+			change := storage.StateChange{Key: fmt.Sprintf("k%03d.%d", n, l), Stamp: c.Stamp}
 			change.Value = fmt.Appendf(nil, `"%s"`, strings.Repeat(change.Key, 170))
 			c.State = append(c.State, change)
 			want = append(want, detached(change))
@@ -33,11 +31,8 @@ func TestCallerOwnsValues(t *testing.T) {
 		if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 			t.Fatal(err)
 		}
-		if i == int(allLevels) {
-			break // the last commit stays pending
-		}
-		if err := s.round(true); err != nil {
-			t.Fatal(err)
+		if l < allLevels { // the last commit stays pending
+			flushTo(t, s, l)
 		}
 	}
 	slices.SortFunc(want, func(a, b storage.StateChange) int { return strings.Compare(a.Key, b.Key) })
