@@ -144,6 +144,71 @@ func TestInterruptedRename(t *testing.T) {
 	}
 }
 
+// laggingTable imitates a follower's copy of the registry, which is certain to be current only after an Update.
+type laggingTable struct {
+	backup.Table
+	cached   map[string]json.RawMessage
+	caughtUp atomic.Bool
+}
+
+func (l *laggingTable) Records() map[string]json.RawMessage {
+	if l.caughtUp.Load() {
+		return l.Table.Records()
+	}
+	return l.cached
+}
+
+func (l *laggingTable) Update(
+	ctx context.Context, change func(map[string]json.RawMessage) (map[string]json.RawMessage, error),
+) error {
+	l.caughtUp.Store(true)
+	return l.Table.Update(ctx, change)
+}
+
+// TestFinishedRenameOnLaggingStation runs operations on a station that still has the record of a finished rename.
+func TestFinishedRenameOnLaggingStation(t *testing.T) {
+	s := openTeam(t)
+	m := s.parts.Backups
+	tasks := m.Tasks
+	var duringRename map[string]json.RawMessage
+	rename := backup.RestoreOptions{Only: "team:ada", As: "team:ida", Rename: true}
+	rename.Progress = func(backup.Progress) { duringRename = tasks.Records() }
+	_, err := m.Restore(t.Context(), nil, rename)
+	must(t, err)
+	file := s.do("GET", "/api/backup/team:ida", "").body
+	lag := func() { m.Tasks = &laggingTable{Table: tasks, cached: duringRename} }
+
+	lag()
+	if len(m.HealthReasons(t.Context())) == 0 {
+		t.Fatal("the test has not captured the rename's record")
+	}
+	var warnings []string
+	restore := backup.RestoreOptions{Replace: true}
+	restore.Progress = func(p backup.Progress) {
+		if p.Plan != nil {
+			warnings = p.Plan.Warnings
+		}
+	}
+	done, err := m.Restore(t.Context(), strings.NewReader(file), restore)
+	must(t, err)
+	if len(warnings) > 0 {
+		t.Errorf("the restore warns: %q", warnings)
+	}
+	s.reverse(done.Saved)
+	s.wantUnfinished("after the reversal", false)
+
+	lag()
+	s.wantUnfinished("in a backup", false)
+
+	lag()
+	if _, err := m.SaveObject(t.Context(), "team:ida"); err != nil {
+		t.Errorf("saving the tenant before an import: %v", err)
+	}
+
+	lag()
+	s.do("DELETE", "/api/losses", "").wantStatus(t, 404)
+}
+
 // TestRenameDeletesLast checks that the data never exists only on the disk of the station that runs the rename.
 func TestRenameDeletesLast(t *testing.T) {
 	s := openTeam(t)

@@ -21,7 +21,9 @@ import (
 
 // Table stores records for all stations. A standalone station uses a reserved.Table, and a cluster uses its registry.
 type Table interface {
+	// Update first brings this station's copy of the records up to date, even if it then changes nothing.
 	reserved.Updater
+	// Records returns this station's copy, which can lag behind the changes of other stations.
 	Records() map[string]json.RawMessage
 }
 
@@ -139,7 +141,15 @@ func decodeTasks(records map[string]json.RawMessage) map[string]Task {
 	return all
 }
 
-// tasks returns the unfinished restores, oldest first. It does no I/O.
+// syncTasks waits until this station has the records that other stations have stored or deleted so far. If that fails,
+// for example because the cluster has no leader, the known records still count.
+func (m *Manager) syncTasks(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	_ = m.updateTasks(ctx, nil)
+}
+
+// tasks returns the unfinished restores, oldest first. It does no I/O, so its result can be stale without syncTasks.
 func (m *Manager) tasks() []Task {
 	return slices.SortedFunc(maps.Values(decodeTasks(m.Tasks.Records())), func(a, b Task) int { return a.Started.Compare(b.Started) })
 }
@@ -153,9 +163,7 @@ func (m *Manager) Needs(backup string) bool {
 func (m *Manager) CheckFinished(ctx context.Context, object id.Object) error {
 	affects := func(t Task) bool { return t.affects(instance.Selector(object), []Item{{ID: object}}) }
 	if slices.ContainsFunc(m.tasks(), affects) { // another station may just have finished it
-		ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-		defer cancel()
-		_ = m.Sources.Imports.Sync(ctx) // after a failure, the known records still count
+		m.syncTasks(ctx)
 	}
 	for _, t := range m.tasks() {
 		switch {
@@ -277,6 +285,7 @@ func (r *restore) endTask(ctx context.Context) error {
 
 // acceptUnfinished deletes the records of the unfinished restores within a selection, and returns a sentence for each.
 func (m *Manager) acceptUnfinished(ctx context.Context, only instance.Selector) (accepted []string, err error) {
+	m.syncTasks(ctx)
 	selects := func(t *Task) bool { return only == "" || t.Scope.Selectors != nil && scopeOf(only).covers(t.Scope) }
 	selected := slices.DeleteFunc(m.tasks(), func(t Task) bool { return !selects(&t) })
 	if len(selected) == 0 {
