@@ -30,9 +30,7 @@ func (r *restore) newNamesOf(item Item) []id.Object {
 
 // mayBeRenamed reports whether a rename can move an object, by itself or with its tenant.
 func (r *restore) mayBeRenamed(object id.Object) bool {
-	if tenant, mounted := object.Tenant(); mounted {
-		object = tenant
-	}
+	object = instance.TenantOrSelf(object)
 	p, _ := r.Sources.Instances.Policy(object.Script()) // a script that does not load may have had renames
 	return object.IsInstance() && (p == nil || p.Create != "")
 }

@@ -1,12 +1,12 @@
 package kernel
 
 import (
-	"cmp"
 	"net/netip"
 	"slices"
 
 	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
 )
 
 // Visitors' addresses share a mailbox by round-robin scheduling with longest queue drop (Nagle, 1987; Suter and others, 1998).
@@ -55,8 +55,8 @@ func (o *object) stationShares(from lane, perVisitor, limit int) (shares []fairq
 	if from.visitor.IsValid() {
 		shares = append(shares, fairqueue.Share{Key: from, Limit: perVisitor})
 	}
-	owner, _ := o.id.Tenant()
-	return append(shares, fairqueue.Share{Key: cmp.Or(owner, o.id), Limit: limit / 2}, fairqueue.Share{Limit: limit})
+	tenant := instance.TenantOrSelf(o.id)
+	return append(shares, fairqueue.Share{Key: tenant, Limit: limit / 2}, fairqueue.Share{Limit: limit})
 }
 
 // alternate returns the index of the task to run, given that of the first runnable one. Visitors' resumed calls alternate with the new

@@ -18,6 +18,14 @@ func MountedPrefix(script, tenant id.Object) string {
 	return Prefix(script) + string(tenant.Script()) + Separator + tenant.Name() + Separator
 }
 
+// TenantOrSelf returns the tenant of a mounted instance. For any other object, it returns the object itself.
+func TenantOrSelf(object id.Object) id.Object {
+	if tenant, mounted := object.Tenant(); mounted {
+		return tenant
+	}
+	return object
+}
+
 // ownName returns the last part of a mounted instance's name.
 func ownName(object id.Object) string {
 	return string(object[strings.LastIndex(string(object), Separator)+1:])

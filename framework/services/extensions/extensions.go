@@ -2,7 +2,6 @@
 package extensions
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/fairqueue"
 	"github.com/dbbasic/station/framework/internal/timeutil"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -151,8 +151,7 @@ func sharesOf(r *outgoing.Request, limit int) (shares []fairqueue.Share) {
 	add := func(key any, slots int) { shares = append(shares, fairqueue.Share{Key: key, Limit: max(1, slots)}) }
 	laneOf := func(owner any) lane { return lane{owner, r.Urgent, r.InJob} }
 	script := r.Caller.Script()
-	tenant, _ := r.Caller.Tenant()
-	tenant = cmp.Or(tenant, r.Caller)
+	tenant := instance.TenantOrSelf(r.Caller)
 	available := limit
 	if r.InJob {
 		available = limit / 2

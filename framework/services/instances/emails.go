@@ -1,7 +1,6 @@
 package instances
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"sync"
@@ -10,6 +9,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -50,8 +50,8 @@ func (m *Manager) ReserveEmails(sender id.Object, visitor netip.Addr, n, limit i
 	if visitor.IsValid() {
 		buckets = append(buckets, emailBucket{visitor: visitor, perHour: limit / 2})
 	}
-	owner, _ := sender.Tenant()
-	buckets = append(buckets, emailBucket{tenant: cmp.Or(owner, sender), perHour: limit / 2}, emailBucket{perHour: limit})
+	tenant := instance.TenantOrSelf(sender)
+	buckets = append(buckets, emailBucket{tenant: tenant, perHour: limit / 2}, emailBucket{perHour: limit})
 	return m.quotaOf(sender.Script()).emails.reserve(buckets, n, m.Kernel.Now())
 }
 

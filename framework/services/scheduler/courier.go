@@ -145,8 +145,7 @@ func (c *Courier) checkRetirement(ctx context.Context, b *batch) outcome {
 		return outcome{}
 	}
 	retired, err := c.Instances.Retirement(ctx, b.Receiver)
-	tenant, _ := b.Receiver.Tenant()
-	owner := cmp.Or(tenant, b.Receiver)
+	owner := instance.TenantOrSelf(b.Receiver)
 	switch {
 	case err != nil:
 		return failure(err)

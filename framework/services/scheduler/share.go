@@ -1,10 +1,10 @@
 package scheduler
 
 import (
-	"cmp"
 	"container/list"
 	"sync"
 
+	"github.com/dbbasic/station/framework/model/instance"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -36,8 +36,7 @@ type holder struct{ script, tenant id.Object }
 
 // holdersOf returns an object's script and tenant. An object that is not mounted is its own tenant.
 func holdersOf(object id.Object) (script, tenant holder) {
-	owner, _ := object.Tenant()
-	return holder{script: object.Script()}, holder{object.Script(), cmp.Or(owner, object)}
+	return holder{script: object.Script()}, holder{object.Script(), instance.TenantOrSelf(object)}
 }
 
 func newShare(slots int, wake func(id.Object)) *share {
