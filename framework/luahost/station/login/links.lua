@@ -41,13 +41,17 @@ local function new_link(call, account, creator)
   return urls.link(base, account.name, token), is_guess
 end
 
-function links.create(call, name)
-  local creator = sessions.user(call)
-  local account = accounts.existing(name)
+-- Saves an account with a new link, and records the event in the audit log. Returns the results of new_link.
+local function issue(call, account, creator, event)
   local link, is_guess = new_link(call, account, creator)
   accounts.save(account)
-  audit.change("password link created", account.name)
+  audit.change(event, account.name)
   return link, is_guess
+end
+
+function links.create(call, name)
+  local creator = sessions.user(call)
+  return issue(call, accounts.existing(name), creator, "password link created")
 end
 
 -- Ends all of an account's credentials, and returns a new link as links.create does.
@@ -56,10 +60,7 @@ function links.reset(call, name)
   local account = accounts.existing(name)
   account.factor = nil -- also ends its pending logins
   accounts.end_credentials(account)
-  local link, is_guess = new_link(call, account, creator)
-  accounts.save(account)
-  audit.change("account reset", account.name)
-  return link, is_guess
+  return issue(call, account, creator, "account reset")
 end
 
 -- Emails a link to the account's owner if that is possible, and reports whether the email was queued.
