@@ -179,7 +179,7 @@ func (r *report) namedJobs(t *testing.T) string {
 		defer s.Shutdown()
 		variants = append(variants, variant{name: name, on: subjectOf(s), path: "/objects/shop/reminders"})
 	}
-	fillShop(t, variants[1], "")
+	fillShop(t, variants[1], orderRange{First: 1, Last: testenv.Size(50, 100_000)})
 	return r.compareVariants(t, workload{
 		what: "Schedule two named jobs", method: http.MethodPost, body: `{"first":50000,"last":50001}`, requests: 500,
 		targets: []cpuTarget{{manyJobs, noJobs, 4}},

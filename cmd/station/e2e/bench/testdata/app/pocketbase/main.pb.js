@@ -44,7 +44,8 @@ routerAdd("POST", "/orders", (e) => {
     WITH RECURSIVE numbers(n) AS (SELECT CAST({:first} AS INTEGER) UNION ALL SELECT n + 1 FROM numbers WHERE n < {:last})
     REPLACE INTO orders (id, customer, email, status, total, created, address, note, items)
     SELECT format('%015d', n), 'Customer ' || who, 'customer' || who || '@example.com', {:status}, n * 31 % 9973,
-      1750000000 + n * 60, who || ' Long Street, 10115 Berlin', 'Please leave the parcel next door.',
+      1750000000 + n * 60, who || ' Long Street, 10115 Berlin',
+      iif({:random}, lower(hex(randomblob(64))), 'Please leave the parcel next door.'),
       format('[{"n":1,"sku":"SKU-%d"},{"n":2,"sku":"SKU-%d"}]', n % 977, n % 499)
     FROM (SELECT n, n * 7919 % 50021 AS who FROM numbers)`).bind(e.requestInfo().body).execute();
   return e.json(200, {});

@@ -3,9 +3,11 @@ local function key(n) return ("order:%08d"):format(n) end
 route("POST /orders", function(request)
   for n = request.first, request.last do
     local who = n * 7919 % 50021
+    local note = "Please leave the parcel next door."
+    if request.random then note = crypto.sha256("a" .. n) .. crypto.sha256("b" .. n) end
     state.set(key(n), {
       customer = "Customer " .. who, email = "customer" .. who .. "@example.com", status = request.status, total = n * 31 % 9973,
-      created = 1750000000 + n * 60, address = who .. " Long Street, 10115 Berlin", note = "Please leave the parcel next door.",
+      created = 1750000000 + n * 60, address = who .. " Long Street, 10115 Berlin", note = note,
       items = { { sku = "SKU-" .. n % 977, n = 1 }, { sku = "SKU-" .. n % 499, n = 2 } },
     })
   end
