@@ -105,11 +105,7 @@ func (o *object) measure() {
 		return
 	}
 	o.usage.HasState, o.usage.State = true, o.live.state.Bytes()
-	evicted := history.Evicted(&o.live.state)
-	if evicted.After(o.usage.HistoryEvicted) && time.Since(o.sampled) > time.Minute {
-		o.usage.HistoryLargest, o.sampled = history.Largest(&o.live.state), time.Now()
-	}
-	o.usage.HistoryEvicted = evicted
+	o.usage.HistoryEvicted = history.Evicted(&o.live.state)
 	if files := o.live.files; files != nil {
 		o.usage.HasFiles, o.usage.FileCount, o.usage.FileBytes = true, int64(files.Len()), files.Bytes()
 	}

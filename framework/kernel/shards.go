@@ -58,7 +58,7 @@ func (o *object) doAway(t *task) (err error) {
 	if !t.readOnly {
 		return model.MovingError(o.id)
 	}
-	away := &object{d: o.d, id: o.id, source: o.currentSource()}
+	away := &object{d: o.d, id: o.id, source: o.currentSource(), isTemporary: true}
 	away.live, err = away.read(t.ctx, lane{})
 	if err == nil {
 		_, err = t.work(t.ctx, away)

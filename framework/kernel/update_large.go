@@ -19,7 +19,7 @@ func (d *Dispatcher) UpdateLarge(
 		if err := guard(o); err != nil {
 			return o.latest, err
 		}
-		tx.o, tx.detached = o, &detachedCall{snapshot: o.live.copy(), waits: true, sideEffects: true}
+		tx.o, tx.detached = o, &detachedCall{snapshot: o.live.copy(), seen: o.latest, waits: true, sideEffects: true}
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.lock, tx.detached.version = tx.detached, o.version

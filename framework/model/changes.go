@@ -91,5 +91,5 @@ type Usage struct {
 	FileBytes int64 `json:"file_bytes"`
 
 	HistoryEvicted time.Time `json:"history_evicted,omitzero"` // time of the newest change that the history size limit pushed out
-	HistoryLargest []string  `json:"history_largest,omitzero"` // see history.Largest; set once the history is full
+	HistoryLargest []string  `json:"history_largest,omitzero"` // see history.Trim.Largest; set by each trim
 }

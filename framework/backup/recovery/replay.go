@@ -24,13 +24,14 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/packed"
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
 // Store is the part of storage that this package uses.
 type Store interface {
 	logship.Store
-	Load(ctx context.Context, object id.Object) (storage.Object, error)
+	packed.Store
 }
 
 // Progress is called at the start of each step. The step then reports how much of the total it has done.

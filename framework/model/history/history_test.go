@@ -61,8 +61,30 @@ func (o *object) set(after time.Duration, pairs ...string) hlc.Time {
 	return o.commit(after)
 }
 
+// commit advances the clock and commits the staged changes. It then trims the history if that is due.
 func (o *object) commit(after time.Duration) hlc.Time {
 	o.now = o.now.Add(after)
+	at := o.save()
+	size := o.size
+	if due := history.NextTrim(&o.state, o.limits); due != 0 && due <= uint64(o.now.UnixMicro()) {
+		o.finish(o.planTrim())
+	}
+	o.size = size
+	return at
+}
+
+func (o *object) planTrim() *history.Trim { return history.PlanTrim(new(o.state.Copy()), o.limits, o.now) }
+
+// finish commits the remaining steps of a trim.
+func (o *object) finish(trim *history.Trim) {
+	for more := true; more; {
+		more = trim.Step(&o.state, &o.log)
+		o.save()
+	}
+}
+
+// save commits the staged changes.
+func (o *object) save() hlc.Time {
 	o.next.Time = max(hlc.At(o.now), o.state.Highest()+1)
 	history.Record(&o.state, &o.log, o.limits, o.next)
 	o.size = 0
@@ -217,7 +239,7 @@ func TestLargest(t *testing.T) {
 	for i := range 100 {
 		o.set(time.Second, fmt.Sprint("order:", i), "1", "page", fmt.Sprintf(`"%500d"`, i), fmt.Sprint("rare", i), "1")
 	}
-	if got := history.Largest(&o.state); !slices.Equal(got, []string{"page", "order:"}) {
+	if got := o.planTrim().Largest; !slices.Equal(got, []string{"page", "order:"}) {
 		t.Errorf("got %q", got)
 	}
 }
@@ -281,23 +303,19 @@ func TestLargeCommit(t *testing.T) {
 	o.want("k0", ">2")
 }
 
-func TestSweep(t *testing.T) {
+func TestExpiry(t *testing.T) {
 	o := newObject(t)
 	o.set(0, "k", `"secret"`)
 	second := o.set(10*time.Minute, "k", "2")
 	o.set(5*day, "k", "3")
-	due := time.UnixMicro(int64(history.NextSweep(&o.state, o.limits)))
+	due := time.UnixMicro(int64(history.NextTrim(&o.state, o.limits)))
 	if want := time.Date(2026, 1, 31, 1, 0, 0, 0, time.UTC); !due.Equal(want) {
-		t.Fatalf("the sweep is due at %v, want %v", due, want)
+		t.Fatalf("the trim is due at %v, want %v", due, want)
 	}
-	if n := history.Sweep(&o.state, &o.log, o.limits, due.Add(-time.Second), 10); n != 0 {
-		t.Errorf("an early sweep removed %d rows", n)
-	}
-	n := history.Sweep(&o.state, &o.log, o.limits, due, 10)
 	o.commit(due.Sub(o.now))
 	since := history.HorizonOf(&o.state).Since
-	if n != 2 || since != second || o.contains("secret") || !history.Evicted(&o.state).IsZero() {
-		t.Errorf("the sweep removed %d rows and moved the horizon to %v", n, since.Wall())
+	if since != second || o.contains("secret") || !history.Evicted(&o.state).IsZero() {
+		t.Errorf("the trim moved the horizon to %v", since.Wall())
 	}
 	o.want("k", "2>3")
 }
@@ -324,8 +342,9 @@ func TestPolicy(t *testing.T) {
 	}
 
 	o.limits = history.Limits{}
-	last = o.set(time.Second, "k", "3")
-	if h := history.HorizonOf(&o.state); !h.Off || h.Since != last || history.NextSweep(&o.state, o.limits) != 0 {
+	o.set(time.Second, "k", "3")
+	last = o.state.Highest() // the trim's commit
+	if h := history.HorizonOf(&o.state); !h.Off || h.Since != last || history.NextTrim(&o.state, o.limits) != 0 {
 		t.Errorf("with the history off, the horizon is %+v", h)
 	}
 	o.limits = history.DefaultLimits()

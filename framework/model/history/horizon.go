@@ -65,13 +65,32 @@ func ImportNote(exported hlc.Time, now hlc.Stamp) storage.StateChange {
 
 // NextImport returns the time of the ImportNote that marks t as unknown, or 0 if there is none.
 func NextImport(s *memtable.State, t hlc.Time) hlc.Time {
-	name := s.NextHistory(t)
-	note, _ := s.Get(name)
-	exported, _ := strconv.ParseUint(string(note.Value), 10, 64) // the notes of version 0.2.0 have no time
-	if strings.HasPrefix(name, importPrefix) && t > hlc.Time(exported) {
-		return timeOf(name)
+	for name, value := range s.Prefixed(importPrefix) {
+		imported := timeOf(name)
+		if imported < t {
+			continue
+		}
+		exported, _ := strconv.ParseUint(string(value), 10, 64) // the notes of version 0.2.0 have no time
+		if t > hlc.Time(exported) && firstFrom(s, t) == imported {
+			return imported
+		}
+		break
 	}
 	return 0
+}
+
+// First returns the time of the oldest row or note, or 0 if there is none. It reads the whole history.
+func First(s *memtable.State) hlc.Time { return firstFrom(s, 0) }
+
+// firstFrom is like First, but ignores the entries before t.
+func firstFrom(s *memtable.State, t hlc.Time) (first hlc.Time) {
+	for name := range entries(s) {
+		at := timeOf(name)
+		if at >= t && (first == 0 || at < first) {
+			first = at
+		}
+	}
+	return first
 }
 
 // Evicted returns the time of the newest change that was dropped because of the size limit, or the zero time.
@@ -86,6 +105,8 @@ func Evicted(s *memtable.State) time.Time {
 type start struct {
 	since   hlc.Time // changes up to this time may be missing
 	evicted hlc.Time // see Evicted
+
+	hasExcluded bool // a gap was opened, and the rows that it excludes await a trim
 }
 
 // format is the first element of a stored start. Format 1, which lacks that element, merged parts of transactions, so such a history
@@ -99,6 +120,7 @@ func startOf(s *memtable.State) (st start, ok bool) {
 	known := string(f.next()) == format
 	st.since = f.time()
 	st.evicted = f.time()
+	st.hasExcluded = string(f.next()) == "true" // absent if false
 	if !known || f.damaged {
 		return start{since: s.Highest()}, false
 	}
@@ -107,7 +129,11 @@ func startOf(s *memtable.State) (st start, ok bool) {
 
 func (st start) encode() []byte {
 	b := append(appendTime([]byte("["+format+","), st.since), ',')
-	return append(appendTime(b, st.evicted), ']')
+	b = appendTime(b, st.evicted)
+	if st.hasExcluded {
+		b = append(b, ",true"...)
+	}
+	return append(b, ']')
 }
 
 // gap records that changes to keys with a given prefix were not tracked until a certain time. Rows from before the end of a gap are ignored

@@ -1,6 +1,7 @@
 package memtable
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -34,13 +35,14 @@ func (s *State) ChangedSince(t lineage.Tip, room int, size func(*storage.StateCh
 		if !isNew || more && compare(c, last) > 0 {
 			return
 		}
+		c.Value = bytes.Clone(c.Value) // otherwise it could keep a whole unpacked page in memory
 		changes = append(changes, c)
 		added += size(&changes[len(changes)-1])
 		if added > 2*room {
 			trim()
 		}
 	}
-	for key, i := range s.All {
+	for key, i := range s.WrittenSince(t.Stamp) {
 		add(storage.StateChange{Key: key, Value: i.Value, Stamp: i.Stamp})
 	}
 	for key, stamp := range s.tombstones {

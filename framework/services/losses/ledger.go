@@ -22,6 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/folder"
+	"github.com/dbbasic/station/sdk/storage/packed"
 )
 
 // FileName is the name of a Ledger's file in the data folder. The file exists only while there are inherited losses.
@@ -42,6 +43,7 @@ type Wrapped interface {
 // Store is the part of storage that a Ledger uses.
 type Store interface {
 	Wrapped
+	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
 }
 
@@ -68,7 +70,10 @@ type Ledger struct {
 	reported map[id.Object]bool // the objects that notify was last told had lost state; guarded by polling
 }
 
-var _ Wrapped = (*Ledger)(nil)
+var (
+	_ Wrapped       = (*Ledger)(nil)
+	_ packed.Loader = (*Ledger)(nil)
+)
 
 // Open reads the inherited losses in a data folder. An unreadable file counts as a loss of unknown objects. Open does
 // not call the store.
@@ -259,16 +264,28 @@ func (l *Ledger) Import(ctx context.Context, object id.Object, r io.Reader) (sto
 // Load is the method of storage, but also sets Object.LostState for an inherited loss.
 func (l *Ledger) Load(ctx context.Context, object id.Object) (storage.Object, error) {
 	o, err := l.store.Load(ctx, object)
-	if err != nil {
-		return o, err
+	if err == nil {
+		l.markLost(object, &o)
 	}
+	return o, err
+}
+
+// LoadPacked implements packed.Loader. Like Load, it sets Object.LostState for an inherited loss.
+func (l *Ledger) LoadPacked(ctx context.Context, q packed.Query) (packed.Object, error) {
+	o, err := packed.Load(ctx, l.store, q)
+	if err == nil {
+		l.markLost(q.Object, &o.Object)
+	}
+	return o, err
+}
+
+func (l *Ledger) markLost(object id.Object, o *storage.Object) {
 	if l.dropBefore(object, o.Incarnation) { // a crash came between a deletion and its Save
 		l.saveEnded()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	o.LostState = o.LostState || l.inherited[object].State
-	return o, nil
 }
 
 // Losses is the method of storage, but also returns the inherited losses. The list is sorted by object. Unlike Poll,

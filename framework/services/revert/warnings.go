@@ -27,10 +27,9 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 			"The history begins at %s, after version %d was saved. Any earlier changes made by that version are not undone.",
 			formatTime(p.horizon.Since), p.Version)
 	}
-	_, first, _ := p.state.OldestHistory()
-	if p.byTime() && p.horizon.Since == 0 && p.moment() < first && plan.Deleted > 0 {
+	if p.byTime() && p.horizon.Since == 0 && plan.Deleted > 0 && p.moment() < p.first() {
 		add("before_creation", "That time is before the first recorded change (%s), so this undo would only delete keys. "+
-			"Check the date. If the object was deleted and created again, only a backup has its earlier data.", formatTime(first))
+			"Check the date. If the object was deleted and created again, only a backup has its earlier data.", formatTime(p.first()))
 	}
 	if missing := p.lost(); missing > 0 {
 		add("history_incomplete", "The selected changes to %s are no longer in the history because of erasure, expiration "+
