@@ -2,6 +2,7 @@ package storagetsv
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -60,8 +61,8 @@ func TestExportEncodesAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close()
 	exported, err := io.ReadAll(r)
+	err = errors.Join(err, r.Close())
 	if err != nil {
 		t.Fatal(err)
 	}

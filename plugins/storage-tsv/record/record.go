@@ -144,8 +144,8 @@ func Ended(f vfs.File) (size int64, tail []byte, err error) {
 
 // Sealed reports whether the line's last column is its checksum.
 func Sealed(line []byte) bool {
-	i := bytes.LastIndexByte(line, '\t')
-	if i < 0 {
+	i := len(line) - len("\t01234567")
+	if i < 0 || line[i] != '\t' {
 		return false
 	}
 	sum, ok := text.ParseHex32(line[i+1:])

@@ -66,7 +66,7 @@ func referenceParse(col string) (s []byte, ok bool) {
 			col = col[1:]
 			continue
 		}
-		if len(col) < 2 || !strings.Contains(`tnrx\`, col[1:2]) {
+		if len(col) < 2 || !strings.ContainsAny(col[1:2], `tnrx\`) {
 			return nil, false
 		}
 		c, _, rest, err := strconv.UnquoteChar(col, 0)
