@@ -16,7 +16,7 @@ type Skip struct {
 // Skipper is an optional interface for a store that can pass over keys faster than it can read them.
 type Skipper interface {
 	// LoadSkipping is like storage.StreamLoader.LoadStream, but need not call add for the keys that skip describes.
-	// It must still notice any damage that may affect other keys.
+	// It must still notice any damage that may affect other keys. add neither retains nor modifies a value.
 	LoadSkipping(
 		ctx context.Context, object id.Object, skip Skip,
 		begin func(storage.Object) error, add func(storage.StateChange) error,
