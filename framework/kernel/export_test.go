@@ -128,3 +128,10 @@ func (d *Dispatcher) DetachedVisitors(name id.Object) int {
 	defer o.mu.Unlock()
 	return len(o.detachedBy)
 }
+
+// LeastRecentlyUsed returns the warm object that would be evicted first.
+func (d *Dispatcher) LeastRecentlyUsed() id.Object {
+	d.warm.mu.Lock()
+	defer d.warm.mu.Unlock()
+	return d.warm.all.Front().Value.(*object).id
+}

@@ -54,6 +54,7 @@ type fakeStore struct {
 
 	only  id.Object    // if set, only this object loads slowly
 	loads atomic.Int64 // number of slow loads that have started
+	reads stateReads
 }
 
 func (d *fakeStore) Load(ctx context.Context, object id.Object) (storage.Object, error) {
