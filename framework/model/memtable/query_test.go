@@ -205,6 +205,12 @@ func TestQueriesMatchLoop(t *testing.T) {
 			b.commit()
 		case 5, 6:
 			b.now = b.now.Add(time.Duration(g.IntN(5)-1) * time.Second) // the clock can also be set back
+		case 7, 8:
+			b.commit()
+			for from := keyspace.End; from != ""; {
+				from = b.state.Pack(from, 0)
+			}
+			b.state.Age()
 		}
 		for range pick(g, 0, 0, 1, 3, 300) {
 			b.randomWrite(g)
