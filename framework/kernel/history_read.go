@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -34,10 +35,12 @@ type History struct {
 	// State is a snapshot of the object whose history has the requested rows.
 	State *memtable.State
 
-	o      *object // nil until the History is open
-	prefix string  // of the requested rows
-	rows   *paged.Map
-	lost   bool // storage had lost state when the rows were read
+	o      *object    // nil until the History is open
+	prefix string     // of the requested rows
+	rows   *paged.Map // as read from storage; nil once the object has all rows in memory
+
+	condition   model.Condition // the object's, when State was taken
+	releaseSlot func()          // may be called more than once
 
 	changes  []storage.StateChange // to the rows, and not yet replayed; guarded by o.mu
 	outdated bool                  // the object was reloaded or deleted; guarded by o.mu
@@ -57,7 +60,7 @@ func (d *Dispatcher) ReadHistory(ctx context.Context, name id.Object, key string
 func readHistory(
 	ctx context.Context, inMailbox func(workFunc) error, slots *semaphore.Weighted, key string, fn func(*History) error,
 ) error {
-	h := &History{prefix: history.RowsOf(key)}
+	h := &History{prefix: history.RowsOf(key), releaseSlot: func() {}}
 	defer h.close()
 	if err := inMailbox(h.openIfSmall); err != nil {
 		return err
@@ -68,7 +71,8 @@ func readHistory(
 	if err := slots.Acquire(ctx, 1); err != nil {
 		return tooLate(err, "The station is busy reading other histories.")
 	}
-	defer slots.Release(1)
+	h.releaseSlot = sync.OnceFunc(func() { slots.Release(1) })
+	defer h.releaseSlot()
 	if err := inMailbox(h.open); err != nil {
 		return err
 	}
@@ -82,7 +86,7 @@ func readHistory(
 
 func (h *History) openIfSmall(ctx context.Context, o *object) (*pending, error) {
 	if o.isTemporary {
-		h.State = &o.live.state
+		h.takeSnapshot(o)
 		return nil, nil
 	}
 	if o.live.state.HistoryIsPartial() || o.live.state.HistoryIsLarge() {
@@ -98,7 +102,7 @@ func (h *History) open(ctx context.Context, o *object) (*pending, error) {
 		return h.openIfSmall(ctx, o)
 	}
 	if !o.live.state.HistoryIsPartial() {
-		h.State = new(o.live.state.Copy())
+		h.takeSnapshot(o)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -106,6 +110,15 @@ func (h *History) open(ctx context.Context, o *object) (*pending, error) {
 	o.histories = append(o.histories, h)
 	return o.latest, nil
 }
+
+func (h *History) takeSnapshot(o *object) {
+	h.State = new(o.live.state.Copy())
+	h.condition = o.condition(o.live)
+}
+
+// Condition returns the reasons for which the object refused changes when State was taken. It includes model.LostState
+// if reading the rows has found damage.
+func (h *History) Condition() model.Condition { return h.condition }
 
 func (h *History) close() {
 	o := h.o
@@ -140,21 +153,25 @@ func (h *History) load(ctx context.Context, inMailbox func(workFunc) error) erro
 		return err
 	}
 	h.rows = new(paged.NewMap(stored.Pages))
-	h.lost = stored.LostState
 	if err := h.replay(); err != nil { // leaves little to do in the mailbox
 		return err
 	}
 	return inMailbox(func(_ context.Context, o *object) (*pending, error) {
-		h.State = new(o.live.state.Copy())
+		h.takeSnapshot(o)
 		return o.latest, h.complete(o, h.State)
 	})
 }
 
-// loadRows reads the history's rows with the given prefix from storage.
+// loadRows reads the history's rows with the given prefix from storage. If that finds damage, the object refuses changes
+// from then on.
 func (o *object) loadRows(ctx context.Context, prefix string) (packed.Object, error) {
+	asked := time.Now()
 	stored, err := packed.Load(ctx, o.d.Store, packed.Query{Object: o.id, Only: prefix, PageSize: memtable.Large.PageSize})
 	if err != nil && ctx.Err() != nil {
 		err = tooLate(ctx.Err(), "Storage took too long to read the history. Nothing was changed.")
+	}
+	if stored.LostState {
+		o.d.SetLostState(o.id, true, asked)
 	}
 	return stored, err
 }
@@ -189,25 +206,18 @@ func (h *History) complete(o *object, s *memtable.State) error {
 	if o != h.o {
 		return errHistoryOutdated
 	}
+	if !s.HistoryIsPartial() {
+		h.rows = nil // the object keeps its rows while the History is open
+		return h.replay()
+	}
 	if err := h.replay(); err != nil {
 		return err
 	}
-	if !s.HistoryIsPartial() {
-		return nil
-	}
-	if h.rows == nil { // a call that had detached before the History was opened has brought back a partial state
+	if h.rows == nil { // a detached call has brought back a partial state
 		return errHistoryOutdated
 	}
 	s.SetHistoryRows(h.rows.Copy())
 	return nil
-}
-
-// CheckIntact returns the error of model.LostState if storage has found damage while the rows were read.
-func (h *History) CheckIntact() error {
-	if !h.lost {
-		return nil
-	}
-	return model.LostState.Err(h.o.id)
 }
 
 // UseHistory completes the transaction's history, so that State includes it and Erase does not read storage. h must be
@@ -219,54 +229,37 @@ func (t Tx) UseHistory(h *History) error {
 	return h.complete(t.tx.o, &t.tx.live().state)
 }
 
-// maxKeyLoads is the number of keys whose rows a transaction reads one by one. After that, it reads all rows at once.
+// maxKeyLoads is the number of keys whose rows a call reads one by one. After that, it reads all rows at once.
 const maxKeyLoads = 100
 
 // loadHistoryOf ensures that the transaction's state has all rows of a key.
+//
+// Storage must first have the commits that the transaction builds on. If it has later ones too, the transaction is
+// detached and stale, so its state will be discarded.
 func (tx *transaction) loadHistoryOf(key string) error {
-	state := &tx.live().state
-	if !state.HistoryIsPartial() || tx.o.d.dryRun != nil || history.Erasing(state, key) {
+	if s := &tx.live().state; !s.HistoryIsPartial() || history.Erasing(s, key) || tx.o.d.dryRun != nil {
 		return nil
 	}
-	tx.keyLoads++
-	if tx.keyLoads > maxKeyLoads {
-		return tx.loadAllHistory()
-	}
-	stored, err := tx.loadRows(history.RowsOf(key))
-	for _, p := range stored.Pages {
-		for _, row := range p.Unpack() {
-			state.LoadHistoryRow(row)
-		}
-	}
-	return err
-}
-
-func (tx *transaction) loadAllHistory() error {
-	stored, err := tx.loadRows(keyspace.HistoryRow)
-	if err != nil {
-		return err
-	}
-	rows := paged.NewMap(stored.Pages)
-	for _, change := range tx.touched.Changes { // before it commits, a transaction only removes rows
-		rows.Delete(change.Name)
-	}
-	tx.live().state.SetHistoryRows(rows)
-	return nil
-}
-
-// loadRows is like object.loadRows, but first waits until storage has the state that the transaction began with. If
-// storage has later commits too, the transaction is detached and stale, so its state will be discarded.
-func (tx *transaction) loadRows(prefix string) (stored packed.Object, err error) {
 	deadline := time.Now().Add(tx.o.d.Limits.MaxTime)
 	if tx.task != nil {
 		deadline = tx.task.deadline
 	}
 	ctx, cancel := context.WithDeadline(tx.o.d.loads, deadline)
 	defer cancel()
+	tx.keyLoads++
+	if tx.keyLoads > maxKeyLoads && tx.task != nil {
+		return tx.loadAllRows(ctx)
+	}
+	return tx.loadRowsOf(ctx, key)
+}
+
+// loadRowsOf takes about a millisecond, so a call stays in the mailbox, as it does to read the log.
+func (tx *transaction) loadRowsOf(ctx context.Context, key string) (err error) {
+	var stored packed.Object
 	read := func() {
 		err = tx.basis().acknowledged(ctx)
 		if err == nil {
-			stored, err = tx.o.loadRows(ctx, prefix)
+			stored, err = tx.o.loadRows(ctx, history.RowsOf(key))
 		}
 	}
 	if tx.task != nil {
@@ -274,7 +267,42 @@ func (tx *transaction) loadRows(prefix string) (stored packed.Object, err error)
 	} else {
 		read()
 	}
-	return stored, err
+	for _, row := range stored.Unpack().State {
+		tx.live().state.LoadHistoryRow(row)
+	}
+	return err
+}
+
+// loadAllRows lets the object's other calls run meanwhile. It counts as the load of a cold object.
+func (tx *transaction) loadAllRows(ctx context.Context) error {
+	o := tx.o
+	basis := tx.basis()
+	from := lane{tx.task.visitor, tx.Urgent()}
+	read := func() (packed.Object, error) {
+		if err := basis.acknowledged(ctx); err != nil {
+			return packed.Object{}, err
+		}
+		release, ok := o.acquireLoadSlot(ctx, from)
+		if !ok {
+			return packed.Object{}, tooLate(ctx.Err(), "The call timed out while waiting to read the history.")
+		}
+		defer release()
+		return o.loadRows(ctx, keyspace.HistoryRow)
+	}
+	var stored packed.Object
+	var failure error
+	if err := tx.wait(func() { stored, failure = read() }); err != nil {
+		return err
+	}
+	if failure != nil {
+		return failure
+	}
+	rows := paged.NewMap(stored.Pages)
+	for _, change := range tx.touched.Changes { // before it commits, a transaction only removes rows
+		rows.Delete(change.Name)
+	}
+	tx.live().state.SetHistoryRows(rows)
+	return nil
 }
 
 // basis returns the newest commit in the transaction's state, or nil.

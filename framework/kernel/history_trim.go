@@ -8,6 +8,7 @@ import (
 	"github.com/dbbasic/station/framework/model/history"
 	"github.com/dbbasic/station/framework/model/memtable"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
 )
 
 const (
@@ -71,10 +72,7 @@ func (o *object) startTrim() {
 func (o *object) runTrims() {
 	var err error
 	for again := true; again && err == nil; {
-		err = readHistory(o.d.loads, o.inTrimTask, o.d.historyTrims, "", o.trim)
-		if err == nil {
-			again, err = o.endTrim()
-		}
+		again, err = o.trimOnce()
 	}
 	if err == nil {
 		return
@@ -82,15 +80,26 @@ func (o *object) runTrims() {
 	o.mu.Lock()
 	o.trimmer = trimmer{failedAt: time.Now()}
 	o.mu.Unlock()
-	if !errs.Is(err, errs.Unavailable) && !errs.Is(err, errs.NotFound) && o.d.loads.Err() == nil {
+	isTransient := errs.Is(err, errs.Unavailable) || errs.Is(err, errs.NotFound) || o.d.loads.Err() != nil
+	if !isTransient {
 		o.d.Log.Warn("cannot trim the history; retrying within a minute", "object", o.id, "error", err)
 	}
 }
 
-// endTrim reports whether the commits during a trim have made another one due. If not, startTrim may start the next.
-func (o *object) endTrim() (again bool, err error) {
-	err = o.inTrimTask(func(context.Context, *object) (*pending, error) {
-		again = o.wantsTrim()
+// trimOnce runs one trim, and reports whether the commits since its plan have made another one due. If not, startTrim
+// may start the next.
+func (o *object) trimOnce() (again bool, err error) {
+	var planned hlc.Time
+	view := func(work workFunc) error { return o.inTrimTask(false, work) }
+	err = readHistory(o.d.loads, view, o.d.historyTrims, "", func(h *History) error {
+		planned = h.State.Highest()
+		return o.trim(h)
+	})
+	if err != nil {
+		return false, err
+	}
+	err = view(func(context.Context, *object) (*pending, error) {
+		again = o.live.state.Highest() > planned && o.wantsTrim()
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.trimmer.running = again
@@ -100,7 +109,7 @@ func (o *object) endTrim() (again bool, err error) {
 }
 
 // inTrimTask runs a part of a trim in the mailbox, unless the object refuses changes.
-func (o *object) inTrimTask(work workFunc) error {
+func (o *object) inTrimTask(writes bool, work workFunc) error {
 	if _, closed := o.d.lookUp(o.id); closed {
 		return errStopping()
 	}
@@ -110,27 +119,25 @@ func (o *object) inTrimTask(work workFunc) error {
 		}
 		return work(ctx, o)
 	}
-	return o.between(o.d.loads, o.d.Limits.MaxTime, &task{rank: rankInternal, data: true, work: guarded})
+	return o.between(o.d.loads, o.d.Limits.MaxTime, &task{rank: rankInternal, data: writes, work: guarded})
 }
 
 // trim plans a trim outside the mailbox, and commits its steps between calls.
 func (o *object) trim(h *History) error {
-	if err := h.CheckIntact(); err != nil {
-		return err
-	}
 	plan := history.PlanTrim(h.State, o.d.Limits.History, o.d.KeyTime())
 	h.State = nil // the snapshot would keep the removed rows in memory
 	o.mu.Lock()
 	o.usage.HistoryLargest = plan.Largest
 	o.mu.Unlock()
 	for more := true; more; {
-		err := o.inTrimTask(func(context.Context, *object) (p *pending, err error) {
+		err := o.inTrimTask(true, func(context.Context, *object) (p *pending, err error) {
 			more, p, err = o.trimStep(h, plan)
 			return p, err
 		})
 		if err != nil {
 			return err
 		}
+		h.releaseSlot() // the rows now count as the object's memory, and each step may wait for the write lock
 	}
 	return nil
 }

@@ -283,9 +283,36 @@ func TestUndoRefusesDamagedHistory(t *testing.T) {
 	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
 		s.reload()
 		s.once(func() { s.disk.lost.Store(true) })
-		if err := s.undo("second"); errs.From(err).CodeOf() != errs.From(model.LostState.Err("shop")).CodeOf() {
+		if err := s.undo("second"); errs.From(err).CodeOf() != "state_lost" {
 			t.Errorf("got %v, want the error for lost state", err)
 		}
+	})
+}
+
+func TestEraseRefusesDamagedHistory(t *testing.T) {
+	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
+		s.reload()
+		s.once(func() { s.disk.lost.Store(true) })
+		if _, err := s.run("shop", "DELETE", 1, 1, ""); errs.From(err).CodeOf() != "state_lost" {
+			t.Errorf("got %v, want the error for lost state", err)
+		}
+	})
+}
+
+// TestCallsContinueDuringLargeErasure writes while a call reads the whole history, so that the call is rerun.
+func TestCallsContinueDuringLargeErasure(t *testing.T) {
+	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
+		s.reload()
+		s.disk.reads.during.Store(new(func() (err error) {
+			if s.disk.reads.pages.Load() == 101 {
+				_, err = s.run("shop", "PUT", 150, 250, "during")
+			}
+			return err
+		}))
+		s.must("DELETE", 1, 200, "")
+		s.wantRequests(150, "")
+		s.wantRequests(250, "during second secret")
+		s.checkTotals()
 	})
 }
 

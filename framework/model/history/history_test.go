@@ -393,6 +393,7 @@ func TestDamagedRows(t *testing.T) {
 		o.stage(keyspace.HistoryKey(fmt.Sprint(keyspace.History, " ", i), at), value)
 	}
 	o.stage(keyspace.HistoryKey(keyspace.History+" ", at), `[1,1,"0","0",false,"","","short name"]`)
+	o.stage(keyspace.HistoryKey(keyspace.History+"unknown", at), `true`)
 	o.commit(time.Second)
 	if all := maps.Collect(history.All(&o.state)); len(all) != 2 {
 		t.Errorf("All = %v, want the two well-formed rows", all)

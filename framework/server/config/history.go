@@ -21,8 +21,7 @@ var historySettings = plugin.Schema{
 	},
 	{
 		Name: "size", Type: plugin.String, Default: sizeText(history.DefaultLimits().Size),
-		Doc: "The maximum size of one object's history. The oldest changes are dropped first. " +
-			"An object keeps its history in memory while it is warm.",
+		Doc: "The maximum size of one object's history. The oldest changes are dropped first.",
 	},
 }
 
