@@ -1,6 +1,7 @@
 package replication_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type network struct {
 	registry *clustertest.Memory
 	disk     *storagetest.Memory
 	ahead    atomic.Int64 // offset of all stations' clocks, in nanoseconds
+
+	historySize int // if not 0, the history size limit of the stations that start afterward
 
 	fetches chan chan struct{} // if not nil, each download of a file sends a channel here and waits until that channel is closed
 
@@ -124,6 +127,8 @@ type station struct {
 	name id.Station
 	net  *network
 	*kernel.Dispatcher
+	folder   string // holds the station's files outside storage
+	stop     func()
 	disk     *disk
 	link     *clustertest.Station // connection to the registry
 	registry *registry.Registry
@@ -161,12 +166,26 @@ func (n *network) now() time.Time { return time.Now().Add(time.Duration(n.ahead.
 // join starts a station.
 func (n *network) join(name id.Station) *station {
 	n.t.Helper()
+	return n.start(name, n.t.TempDir())
+}
+
+// restart stops a station, and starts a new one with the same name and data.
+func (n *network) restart(old *station) *station {
+	n.t.Helper()
+	old.cutOff(true)
+	old.stop()
+	must(n.t, old.disk.Close(n.t.Context()))
+	return n.start(old.name, old.folder)
+}
+
+func (n *network) start(name id.Station, folder string) *station {
+	n.t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	s := &station{name: name, net: n, link: n.registry.Station()}
+	s := &station{name: name, net: n, folder: folder, link: n.registry.Station()}
 	s.disk = &disk{Queued: &storagetest.Queued{Storage: n.disk.Open(n.t, plugin.Config{Station: name, DataDir: string(name)})}}
 	var err error
 	s.registry, err = registry.Open(registry.Options{
-		Store: s.link, Station: name, File: filepath.Join(n.t.TempDir(), "registry"),
+		Store: s.link, Station: name, File: filepath.Join(folder, "registry"),
 		Log: log, Active: func(id.Station) bool { return true },
 	})
 	if err != nil {
@@ -178,8 +197,9 @@ func (n *network) join(name id.Station) *station {
 	}
 	limits := kernel.DefaultLimits()
 	limits.Time, limits.MaxTime = testenv.Patience, testenv.Patience // a large commit can take many seconds on a busy machine
-	lost := losses.Open(s.disk, n.t.TempDir())
-	ledger := replication.OpenLedger(filepath.Join(n.t.TempDir(), "replicas.json"), lost)
+	limits.History.Size = cmp.Or(n.historySize, limits.History.Size)
+	lost := losses.Open(s.disk, folder)
+	ledger := replication.OpenLedger(filepath.Join(folder, "replicas.json"), lost)
 	s.Dispatcher = kerneltest.New(n.t, kernel.Options{
 		Station: name, Store: ledgerDisk{s.disk, lost}, Clock: hlc.NewClock(n.now, boot.High),
 		Log: log, Limits: limits, Boot: boot.Number,
@@ -187,7 +207,7 @@ func (n *network) join(name id.Station) *station {
 		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
 	s.Replicator = replication.New(replication.Options{
-		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry,
+		Station: name, Folder: filepath.Join(folder, "conflicts"), Registry: s.registry,
 		Dispatch: s.Dispatcher, Store: s.disk, Peers: s, RPC: rpc.New(name, s.send), Log: log,
 		Ledger: ledger, Losses: lost, Writable: func() bool { return true },
 		Policy: func(id.Object) (*instance.Policy, error) { return nil, nil },
@@ -201,13 +221,14 @@ func (n *network) join(name id.Station) *station {
 	tasks.Go(func() { s.registry.Run(ctx) })
 	tasks.Go(func() { s.Run(ctx) })
 	tasks.Go(func() { lost.Run(ctx) })
-	n.t.Cleanup(func() {
+	s.stop = sync.OnceFunc(func() {
 		cancel()
 		tasks.Wait()
 		if err := s.Close(context.Background()); err != nil {
 			n.t.Error(err)
 		}
 	})
+	n.t.Cleanup(s.stop)
 	me := registry.Station{ID: name, Key: []byte(name)}
 	if err := s.registry.Bootstrap(n.t.Context(), me, "token"); err != nil {
 		n.t.Fatal(err)
