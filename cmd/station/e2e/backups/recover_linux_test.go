@@ -114,6 +114,49 @@ func TestRecoverAfterRepairs(t *testing.T) {
 	}
 }
 
+// TestRecoverLargeHistory checks that the log has the trims and erasures of rows that were only in storage.
+func TestRecoverLargeHistory(t *testing.T) {
+	t.Parallel()
+	s := emptyServer(t, startS3(t)).configure()
+	s.write("station.hcl", s.read("station.hcl")+`history { size = "2MiB" }`)
+	s.write("scripts/shop.lua", stationtest.OrdersScript)
+	setOrders := func(status string) {
+		s.Exchange(http.MethodPost, "/objects/shop?status="+status, nil, http.StatusNoContent, "X-Request-Id", status)
+	}
+	s.open()
+	for _, status := range []string{"open", "paid", "sent", "returned"} {
+		setOrders(status)
+	}
+	s.run("for value in secret1 secret2; do station run shop PUT key=card value=$value; done")
+	s.Shutdown()
+	s.start()
+	backups := func() int { return strings.Count(s.Logs.String(), "saved a backup") }
+	testenv.Until(t, "the start has made its backup", func() bool { return backups() > 0 })
+
+	s.run("station history shop card --erase --yes")
+	for _, step := range []struct{ status, evicts string }{{"refunded", "paid"}, {"wrong", "sent"}} {
+		setOrders(step.status)
+		testenv.Until(t, "the history is trimmed", func() bool {
+			var page struct{ Count int }
+			s.GetJSON("/api/objects/shop/history?limit=1&request_id="+step.evicts, &page)
+			return page.Count == 0
+		})
+	}
+	const view = "station run shop; station history shop -n 1000 -o tsv | tr -s x"
+	want := s.run(view)
+	wantText(t, want, "returned", "refunded", "wrong")
+	s.lose()
+	if n := backups(); n != 1 {
+		t.Fatalf("the station saved %d backups, want 1, so that the changes are only in the log", n)
+	}
+
+	s = s.recovered()
+	wantSame(t, s.run(view), want)
+	wantNoText(t, string(s.Fetch(http.MethodGet, "/api/backup/shop", nil, http.StatusOK)), "secret")
+	s.run("station undo shop --request wrong --yes")
+	wantText(t, s.get("shop"), `{"refunded":20}`)
+}
+
 func TestRehearsal(t *testing.T) {
 	t.Parallel()
 	old := protectedServer(t)
