@@ -107,6 +107,7 @@ var slowScripts = strings.Fields(`
 	stored_code swap tests tokens twins undo undo_conflicts undo_migrations upkeep user_registry versions watch
 	golden_tenants instances_deletion loss_many migration_growth restore_unit tenants_names tenants_restore
 	backup_latest golden_conflicts instances_undo loss_advice loss_repair migration_saved restore_accounts save_guard
+	history_large instances_large_history loss_large_history
 `)
 
 func scriptFile(name string) string { return filepath.Join("testdata/script", name+".txtar") }
