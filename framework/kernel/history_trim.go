@@ -110,9 +110,6 @@ func (o *object) trimOnce() (again bool, err error) {
 
 // inTrimTask runs a part of a trim in the mailbox, unless the object refuses changes.
 func (o *object) inTrimTask(writes bool, work workFunc) error {
-	if _, closed := o.d.lookUp(o.id); closed {
-		return errStopping()
-	}
 	guarded := func(ctx context.Context, o *object) (*pending, error) {
 		if err := o.checkCondition(model.Normal); err != nil {
 			return nil, errs.Wrap(errs.Unavailable, "kernel", err, "") // health reports the condition
@@ -126,6 +123,7 @@ func (o *object) inTrimTask(writes bool, work workFunc) error {
 func (o *object) trim(h *History) error {
 	plan := history.PlanTrim(h.State, o.d.Limits.History, o.d.KeyTime())
 	h.State = nil // the snapshot would keep the removed rows in memory
+	h.EndScan()
 	o.mu.Lock()
 	o.usage.HistoryLargest = plan.Largest
 	o.mu.Unlock()
@@ -137,17 +135,16 @@ func (o *object) trim(h *History) error {
 		if err != nil {
 			return err
 		}
-		h.releaseSlot() // the rows now count as the object's memory, and each step may wait for the write lock
 	}
 	return nil
 }
 
 // trimStep commits the next step of a trim. The caller is the worker.
 func (o *object) trimStep(h *History, plan *history.Trim) (more bool, p *pending, err error) {
-	state := &o.live.state
-	if err := h.complete(o, state); err != nil {
+	if err := h.checkCurrent(o); err != nil {
 		return false, nil, err
 	}
+	state := &o.live.state
 	tx := &transaction{o: o}
 	wasLarge := state.HistoryIsLarge()
 	from := plan.Next()

@@ -128,7 +128,7 @@ func requests(state *memtable.State, n int) (ids string) {
 
 func (s largeStation) wantRequests(n int, want string) {
 	s.t.Helper()
-	for _, key := range []string{"", fmt.Sprintf("k%05d", n)} {
+	for _, key := range []string{fmt.Sprintf("k%05d", n), ""} {
 		err := s.ReadHistory(s.t.Context(), "shop", key, func(h *kernel.History) error {
 			if got := requests(h.State, n); got != want {
 				return fmt.Errorf("the history of record %d is %q, want %q", n, got, want)
@@ -215,9 +215,6 @@ func TestHistoryFollowsCommits(t *testing.T) {
 			s.must("PUT", 1, 20, "later")
 			reads := s.disk.reads.pages.Load()
 			err := s.View(t.Context(), "shop", func(_ context.Context, tx kernel.Tx) error {
-				if err := tx.UseHistory(h); err != nil {
-					return err
-				}
 				if got := requests(tx.State(), 1); got != "later during second secret" || s.disk.reads.pages.Load() != reads {
 					t.Errorf("a later transaction has the history %q, or has read storage again", got)
 				}
@@ -267,6 +264,56 @@ func TestUndoDoesNotLockWhileItLoads(t *testing.T) {
 	})
 }
 
+// TestDetachedUpdateKeepsHistoryComplete loads the history while a transaction runs on a snapshot that lacks it.
+func TestDetachedUpdateKeepsHistoryComplete(t *testing.T) {
+	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
+		s.reload()
+		proceed := make(chan struct{})
+		go func() {
+			err := s.UpdateLarge(t.Context(), "shop", "slow", model.Normal, func(_ context.Context, tx kernel.Tx) error {
+				<-proceed
+				return errors.Join(tx.Erase("k00001"), tx.Set("k00002", []byte("1")))
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}()
+		synctest.Wait()
+		s.wantRequests(1, "second secret")
+		close(proceed)
+		synctest.Wait()
+		state := s.snapshot(t, "shop")
+		got := fmt.Sprint(requests(state, 1), "; ", requests(state, 2), "; ", requests(state, 3))
+		if want := "; slow second secret; second secret"; got != want {
+			t.Errorf("the object has the histories %q, want %q", got, want)
+		}
+		s.checkTotals()
+	})
+}
+
+// TestUndoWaitsWithoutSlot checks that undos that wait for a write lock do not keep others from reading histories.
+func TestUndoWaitsWithoutSlot(t *testing.T) {
+	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
+		s.reload()
+		err := s.UpdateLarge(t.Context(), "shop", "", model.Normal, func(context.Context, kernel.Tx) error {
+			for range 2 {
+				go func() { _ = s.undo("second") }() // one of them has a conflict
+			}
+			synctest.Wait()
+			began := time.Now()
+			s.wantRequests(1, "second secret")
+			if waited := time.Since(began); waited > 0 {
+				t.Errorf("reading the history waited %v", waited)
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Second)
+	})
+}
+
 func TestHistoryOfReloadedObject(t *testing.T) {
 	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
 		s.reload()
@@ -304,7 +351,7 @@ func TestCallsContinueDuringLargeErasure(t *testing.T) {
 	testLarge(t, kernel.DefaultLimits(), func(t *testing.T, s largeStation) {
 		s.reload()
 		s.disk.reads.during.Store(new(func() (err error) {
-			if s.disk.reads.pages.Load() == 101 {
+			if s.disk.reads.pages.Load() == 17 {
 				_, err = s.run("shop", "PUT", 150, 250, "during")
 			}
 			return err
@@ -359,7 +406,7 @@ func TestEraseStoredHistory(t *testing.T) {
 			s.must("PUT", 1, 1, "in memory")
 			before := s.disk.reads.pages.Load()
 			s.must("DELETE", 1, keys, "")
-			if reads := s.disk.reads.pages.Load() - before; reads > 110 {
+			if reads := s.disk.reads.pages.Load() - before; reads > 25 {
 				t.Errorf("erasing %d keys took %d reads", keys, reads)
 			}
 			if _, left := s.storedRows(`"tag":"secret"`); left != 1500-keys {
@@ -444,6 +491,18 @@ func TestTrimStoredHistory(t *testing.T) {
 			t.Errorf("the status does not report the eviction: %+v", status.Usage)
 		}
 		s.checkTotals()
+	})
+}
+
+func TestCloseFinishesTrim(t *testing.T) {
+	testLarge(t, limitedHistory(), func(t *testing.T, s largeStation) {
+		s.reload()
+		s.once(func() { time.Sleep(time.Second) })
+		s.overflow()
+		if err := s.Close(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		s.wantTrimmed()
 	})
 }
 

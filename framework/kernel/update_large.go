@@ -59,7 +59,7 @@ func (tx *transaction) finishLarge(failure error) (*pending, error) {
 	}
 	tx.detached = nil
 	tx.postdateEntries()
-	o.live.adopt(a.snapshot)
+	o.live.adopt(a.snapshot, &tx.touched)
 	if tx.changesData() {
 		o.hub.CloseListeners() // some may have subscribed to the old state since AnnounceEdit
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
-	"github.com/dbbasic/station/sdk/storage/packed"
 	"github.com/dbbasic/station/sdk/storage/folder"
+	"github.com/dbbasic/station/sdk/storage/packed"
 )
 
 // Store is the part of storage that this package uses.

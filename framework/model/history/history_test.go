@@ -73,7 +73,9 @@ func (o *object) commit(after time.Duration) hlc.Time {
 	return at
 }
 
-func (o *object) planTrim() *history.Trim { return history.PlanTrim(new(o.state.Copy()), o.limits, o.now) }
+func (o *object) planTrim() *history.Trim {
+	return history.PlanTrim(new(o.state.Copy()), o.limits, o.now)
+}
 
 // finish commits the remaining steps of a trim.
 func (o *object) finish(trim *history.Trim) {

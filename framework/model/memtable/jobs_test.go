@@ -42,7 +42,7 @@ func TestJobKeys(t *testing.T) {
 			"copy":      func(*rapid.T) { snapshot = s.Copy() },
 			"diverge":   func(t *rapid.T) { snapshot.Put(key.Draw(t, "key"), Item{Value: value}) },
 			"adopt": func(*rapid.T) {
-				s.Adopt(&snapshot)
+				s.Adopt(&snapshot, nil)
 				snapshot = State{}
 			},
 			"load": func(*rapid.T) {

@@ -200,7 +200,7 @@ func TestQueriesMatchLoop(t *testing.T) {
 			branches = append(branches[max(0, len(branches)-3):], c)
 		case 4:
 			other := pick(g, branches...)
-			b.state.Adopt(new(other.state.Copy()))
+			b.state.Adopt(new(other.state.Copy()), nil)
 			b.entries = maps.Clone(other.entries)
 			b.commit()
 		case 5, 6:
