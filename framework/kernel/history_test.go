@@ -30,6 +30,19 @@ func (s *station) snapshot(t *testing.T, object id.Object) (state *memtable.Stat
 	return state
 }
 
+// historyOf returns a key's changes, newest first.
+func (s *station) historyOf(t *testing.T, object id.Object, key string) (changes []history.Change) {
+	t.Helper()
+	err := s.ReadHistory(t.Context(), object, key, func(h *kernel.History) error {
+		changes = history.Of(h.State, key)
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return changes
+}
+
 // TestHistoryIsStored reloads an object and checks that its history shows the author of each change and no trace of failed calls.
 func TestHistoryIsStored(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
@@ -47,7 +60,7 @@ func TestHistoryIsStored(t *testing.T) {
 	}
 	s.Cool("c")
 	got := ""
-	for _, c := range history.Of(s.snapshot(t, "c"), "count") {
+	for _, c := range s.historyOf(t, "c", "count") {
 		got += fmt.Sprintf("[%s>%s %s v%d %s %t]", c.Before, c.After, c.RequestID, c.Version, c.Operator, c.Merged())
 	}
 	if want := "[1>7 r2 v0 ada false][>1 r1 v1  false]"; got != want {
@@ -69,7 +82,7 @@ function DELETE() state.delete("k") state.set("other", ("y"):rep(10000)) end`)
 			t.Fatalf("%s: %v", method, err)
 		}
 	}
-	if n := len(history.Of(s.snapshot(t, "a"), "k")); n != 4 {
+	if n := len(s.historyOf(t, "a", "k")); n != 4 {
 		t.Errorf("the history has %d changes, want 4", n)
 	}
 }
