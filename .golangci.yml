@@ -1,7 +1,7 @@
 version: "2"
 run:
   allow-parallel-runners: true # for several checkouts
-  build-tags: [slow, external, browser, soak]
+  build-tags: [slow, external, browser, soak, eager]
 linters:
   default: standard
   enable:
