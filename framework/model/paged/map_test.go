@@ -103,7 +103,8 @@ func TestModel(t *testing.T) {
 		m.check("Ascend", func(y Yield) { m.got.Ascend(from, y) }, false, after)
 		m.check("Scan", func(y Yield) { m.got.Scan(from, y) }, false, after)
 		m.check("Descend", func(y Yield) { m.got.Descend(from, y) }, true, func(key string, _ Item) bool { return key <= from })
-		m.check("ScanStamps", func(y Yield) { m.got.ScanStamps(since, y) }, false, func(_ string, i Item) bool { return i.Stamp.Time >= since })
+		recent := func(_ string, i Item) bool { return i.Stamp.Time >= since }
+		m.check("ScanStamps", func(y Yield) { m.got.ScanStamps(since, y) }, false, recent)
 
 		var size int64
 		for key, want := range before {
