@@ -206,8 +206,8 @@ func (h *History) replay(rows *paged.Map, keepFollowing bool) {
 	}
 }
 
-// loadRows reads the history's rows with the given prefix from storage. If that finds damage, the object refuses changes
-// from then on.
+// loadRows reads the history's rows with the given prefix from storage. If that finds damage, the object refuses
+// changes from then on.
 func (o *object) loadRows(ctx context.Context, prefix string) (packed.Object, error) {
 	asked := time.Now()
 	q := packed.Query{Object: o.id, Only: prefix, PageSize: memtable.Large.PageSize}

@@ -24,21 +24,15 @@ type trimmer struct {
 	failedAt time.Time
 }
 
-// trimIsDue reports whether a state's history has to be trimmed now.
-func (d *Dispatcher) trimIsDue(s *memtable.State) bool {
-	due := history.NextTrim(s, d.Limits.History)
-	return due != 0 && due <= uint64(d.KeyTime().UnixMicro())
-}
+// isDue reports whether a time in the format of storage.Commit.Due has been reached.
+func (d *Dispatcher) isDue(at uint64) bool { return at != 0 && at <= uint64(d.KeyTime().UnixMicro()) }
 
 // nextTrim returns when the scheduler has to sweep a state's history, in the format of storage.Commit.Due. The object
 // starts a due trim by itself, so the scheduler only has to retry it.
 func (d *Dispatcher) nextTrim(s *memtable.State) uint64 {
 	due := history.NextTrim(s, d.Limits.History)
-	if due == 0 {
-		return 0
-	}
-	if now := d.KeyTime(); due <= uint64(now.UnixMicro()) {
-		return uint64(now.Truncate(trimRetry).Add(trimRetry).UnixMicro())
+	if d.isDue(due) {
+		return uint64(d.KeyTime().Truncate(trimRetry).Add(trimRetry).UnixMicro())
 	}
 	return due
 }
@@ -47,7 +41,8 @@ func (d *Dispatcher) nextTrim(s *memtable.State) uint64 {
 // twice its limit first. The caller is the worker.
 func (o *object) wantsTrim() bool {
 	state := &o.live.state
-	if o.d.dryRun != nil || !o.d.trimIsDue(state) || !o.isOpen() {
+	due := history.NextTrim(state, o.d.Limits.History)
+	if !o.d.isDue(due) || o.d.dryRun != nil || !o.isOpen() {
 		return false
 	}
 	_, size := state.HistorySize()

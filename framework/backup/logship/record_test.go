@@ -24,7 +24,7 @@ import (
 var latest time.Time
 
 func TestEveryStorageMethodIsAccountedFor(t *testing.T) {
-	unlogged := strings.Fields("Boot Objects Due Instances Sizes Load State Logs Export Versions Version ReadUpload Files " +
+	unlogged := strings.Fields("Boot Objects Due Instances Sizes Load LoadPacked State Logs Export Versions Version ReadUpload Files " +
 		"ReadFile Losses " +
 		"Info Configure Health Metrics Close SetProcess Up " + // the plugin's life cycle
 		"Roster Acquire Own Revoke Renew Release " + // only for shared storage

@@ -205,6 +205,7 @@ func (g *groupSizes) add(name string, value []byte) {
 
 func (g *groupSizes) largest() []string {
 	maps.DeleteFunc(g.bytes, func(_ string, size int) bool { return size < g.total/10 })
-	groups := slices.SortedFunc(maps.Keys(g.bytes), func(a, b string) int { return cmp.Compare(g.bytes[b], g.bytes[a]) })
+	largestFirst := func(a, b string) int { return cmp.Compare(g.bytes[b], g.bytes[a]) }
+	groups := slices.SortedFunc(maps.Keys(g.bytes), largestFirst)
 	return groups[:min(3, len(groups))]
 }

@@ -143,10 +143,11 @@ func (m *Map) Drop(from string, until hlc.Time) (next string) {
 	for _, key := range keys {
 		m.deleteInTree(key)
 	}
+	isOld := func(c storage.StateChange) bool { return c.Stamp.Time <= until }
 	for _, p := range pages {
 		var kept []storage.StateChange
 		if p.packed.Highest > until {
-			kept = slices.DeleteFunc(p.packed.Unpack(), func(c storage.StateChange) bool { return c.Stamp.Time <= until })
+			kept = slices.DeleteFunc(p.packed.Unpack(), isOld)
 		}
 		m.replacePage(p, kept)
 	}

@@ -14,7 +14,7 @@ type Page struct {
 	packed      *packed.Page
 	cache       atomic.Pointer[[]storage.StateChange]
 	used        atomic.Bool   // the cache was read since the last Map.Age
-	cachedBytes *atomic.Int64 // see Map.cachedBytes
+	cachedBytes *atomic.Int64 // the Map's total, which includes this page's cache
 }
 
 // Includes reports whether key is in the page's key range.

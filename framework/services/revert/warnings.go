@@ -29,7 +29,8 @@ func (p *planner) warn(plan *Plan, t *tally, historySize int64) {
 	}
 	if p.byTime() && p.horizon.Since == 0 && plan.Deleted > 0 && p.moment() < p.first() {
 		add("before_creation", "That time is before the first recorded change (%s), so this undo would only delete keys. "+
-			"Check the date. If the object was deleted and created again, only a backup has its earlier data.", formatTime(p.first()))
+			"Check the date. If the object was deleted and created again, only a backup has its earlier data.",
+			formatTime(p.first()))
 	}
 	if missing := p.lost(); missing > 0 {
 		add("history_incomplete", "The selected changes to %s are no longer in the history because of erasure, expiration "+

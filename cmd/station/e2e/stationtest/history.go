@@ -1,7 +1,8 @@
 package stationtest
 
-// OrdersScript is a script whose history becomes large in a few calls. POST ?status=WORD overwrites 20 orders, which adds about
-// 0.6 MiB to the history, and GET returns the number of orders with each status. PUT ?key=KEY&value=VALUE sets another key.
+// OrdersScript is a script whose history becomes large in a few calls. POST ?status=WORD overwrites 20 orders, which
+// adds about 0.6 MiB to the history, and GET returns the number of orders with each status. PUT ?key=KEY&value=VALUE
+// sets another key.
 const OrdersScript = `
 function POST(request)
   for n = 1, 20 do state.set("order:" .. n, { status = request.status, notes = ("x"):rep(32000) }) end
