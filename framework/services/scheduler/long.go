@@ -175,6 +175,9 @@ func (l *LongRequest) Apply(ctx context.Context, batch []outgoing.Item) error {
 	case err == nil:
 		return errGone
 	case c.Job.StaysScheduled(err), migration.Blocked(err):
+		if !l.s.IsHome(l.object) {
+			return errGone
+		}
 		return errPostponed
 	}
 	return fmt.Errorf("the function %s failed: %s", l.Job.Chunk, errs.From(err).Text())

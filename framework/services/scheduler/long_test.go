@@ -61,6 +61,36 @@ function GET() return tostring(state.get("n")) end`, server)
 	}
 }
 
+// TestMoveClosesStream checks that a stream ends with the first batch after its object has moved, and not only when
+// its stand-in is due for renewal. The object may have returned by then.
+func TestMoveClosesStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFixture(t, `
+function POST() http.send{ url = "https://a.example/flood", chunk = "tokens", done = "answered" } end
+function tokens() state.incr("batches") end
+function answered(response) state.set("error", response.error) end
+function GET() return state.get("error", "none") end`, &streamServer{})
+		a.call("POST")
+		time.Sleep(time.Second)
+
+		a.away.Store(true)
+		if err := a.Yield(t.Context(), "a"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if open := a.scheduler.Stats().Slots["long_request"].Used; open > 0 {
+			t.Error("the request is still open a second after the move")
+		}
+
+		a.away.Store(false)
+		a.Open("a", 0)
+		time.Sleep(15 * time.Second)
+		if got := a.call("GET"); !strings.Contains(got, "interrupted") {
+			t.Errorf("done received the error %q, want an interruption", got)
+		}
+	})
+}
+
 // TestWaitingForShare checks that requests that wait for a slot are reported, and delay nothing else of their object.
 func TestWaitingForShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/services/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -65,6 +67,7 @@ type fixture struct {
 	source    kernel.Source
 	store     kerneltest.Store
 	scheduler *scheduler.Scheduler
+	away      *atomic.Bool // another station is the home
 	call      func(method string) string
 	stop      func() // stops the scheduler
 }
@@ -85,6 +88,8 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 	d.Serve("a", served)
 	with := dependencies(d, store)
 	with.Outgoing = sender
+	away := &atomic.Bool{}
+	with.IsHome = func(id.Object) bool { return !away.Load() }
 	s.Attach(with)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -97,7 +102,7 @@ func newFixture(t *testing.T, source string, sender scheduler.Sender) fixture {
 		<-ended
 	}
 	t.Cleanup(stop)
-	return fixture{d, scheduler.Queue{Kernel: d}, served, store, s, func(method string) string {
+	return fixture{d, scheduler.Queue{Kernel: d}, served, store, s, away, func(method string) string {
 		deadline := time.Now().Add(limits.MaxTime) // with the race detector, the jobs ahead of it can exceed the usual time limit
 		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method, Deadline: deadline})
 		if err != nil {
