@@ -6,6 +6,7 @@ package backups_test
 
 import (
 	"bufio"
+	"encoding/json"
 	"fmt"
 	"image/jpeg"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -83,7 +85,11 @@ func TestClub(t *testing.T) {
 	if after := c.contents(); after != before {
 		t.Errorf("after the recovery:\n%.3000s\nbefore:\n%.3000s", after, before)
 	}
+	postponed := c.postponedEmails()
 	c.documented(c.operator, "sudo station jobs resume --all")
+	for _, name := range postponed {
+		c.operator("jobs", "run", "club", name)
+	}
 	recipients := map[string]bool{}
 	for i := range members {
 		envelope, _, _ := strings.Cut(c.awaitEmail(i+1), "\n")
@@ -228,6 +234,26 @@ func (c *club) awaitCount(want int, query ...string) {
 		words := strings.Fields(c.operator(append([]string{"state", "count", "club"}, query...)...))
 		return words[len(words)-1] == fmt.Sprint(want)
 	})
+}
+
+// postponedEmails returns the names of the emails that were being sent during the backup. Each is due only when that
+// attempt would have timed out, which takes longer than a test waits.
+func (c *club) postponedEmails() (names []string) {
+	var list struct {
+		Jobs []struct {
+			Name   string
+			Action string
+			Due    time.Time
+		}
+	}
+	must(c.t, json.Unmarshal([]byte(c.operator("jobs", "ls", "club", "-o", "json")), &list))
+	for _, job := range list.Jobs {
+		if strings.HasPrefix(job.Action, "mail to ") && time.Until(job.Due) > time.Minute {
+			names = append(names, job.Name)
+		}
+	}
+	c.t.Logf("%d emails were being sent during the backup", len(names))
+	return names
 }
 
 // awaitEmail returns the nth email that the current mail server receives, with its body decoded.
